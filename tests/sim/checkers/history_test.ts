@@ -119,9 +119,9 @@ const foundState = (lines: string[], tail: ToldCommit[] = []): FoundState => ({
   ruleLines: [],
   tail,
 });
-const setOf = (key: string, version: number): ToldCommit => ({
+const setOf = (key: string, version: number, text: string): ToldCommit => ({
   version,
-  changes: [{ key, kind: "set" }],
+  lines: [`${key} ${version} text/plain ${text}`],
 });
 const found = (steps: [Command, CommandResult?][], state: FoundState) =>
   explainRecovered(state, expectationOf(historyOf(steps)));
@@ -133,11 +133,14 @@ const unknownSteps: [Command, CommandResult?][] = [
 
 Deno.test("explainRecovered() takes any prefix of the unknown commands, with their versions", () => {
   equal(found(unknownSteps, foundState(["a 10 text/plain 1"])).appliedCount, 0);
-  const one = foundState(["a 10 text/plain 1", "b 11 text/plain 2"], [setOf("b", 11)]);
+  const one = foundState(["a 10 text/plain 1", "b 11 text/plain 2"], [setOf("b", 11, "2")]);
   equal(found(unknownSteps, one).appliedCount, 1);
   const both = found(
     unknownSteps,
-    foundState(["a 12 text/plain 3", "b 11 text/plain 2"], [setOf("b", 11), setOf("a", 12)]),
+    foundState(["a 12 text/plain 3", "b 11 text/plain 2"], [
+      setOf("b", 11, "2"),
+      setOf("a", 12, "3"),
+    ]),
   );
   equal(both.appliedCount, 2);
   equal(both.model.get("a")?.version, 12);
@@ -154,7 +157,7 @@ Deno.test("explainRecovered() takes an unknown command without effect, and a rul
     }],
     [put("a", "3")],
   ];
-  const state = foundState(["a 12 text/plain 3"], [setOf("a", 12)]);
+  const state = foundState(["a 12 text/plain 3"], [setOf("a", 12, "3")]);
   equal(found(steps, { ...state, ruleLines: ["a versions 2"] }).appliedCount, 2);
   throws(() => found(steps, state), { name: "AssertionError" });
 });
@@ -221,14 +224,11 @@ for (const { name, command, request, sets, mayWait } of overtaken) {
     return explainRecovered(state, expectationOf(history));
   };
   const lines = (sets ?? []).map((key) => `${key} 12 text/plain 1`);
-  const commit: ToldCommit = {
-    version: 12,
-    changes: sets?.map((key) => ({ key, kind: "set" })) ?? [{ key: "a", kind: "delete" }],
-  };
+  const commit: ToldCommit = { version: 12, lines: sets === undefined ? ["a absent"] : lines };
 
   Deno.test(`explainRecovered() ${mayWait ? "takes" : "refuses"} a put ahead of ${name}`, () => {
-    const late = foundState([...lines, "z 11 text/plain 2"], [setOf("z", 11), commit]);
-    const never = foundState(["a 10 text/plain 1", "z 11 text/plain 2"], [setOf("z", 11)]);
+    const late = foundState([...lines, "z 11 text/plain 2"], [setOf("z", 11, "2"), commit]);
+    const never = foundState(["a 10 text/plain 1", "z 11 text/plain 2"], [setOf("z", 11, "2")]);
     for (const state of [late, never]) {
       if (mayWait) equal(explain(state).commits.length, state.tail.length);
       else throws(() => explain(state), { name: "AssertionError" });
@@ -244,10 +244,33 @@ for (const { name, command, request, sets, mayWait } of overtaken) {
 
 Deno.test("explainRecovered() refuses a command that waited and was applied twice", () => {
   const revert: Command = { kind: "revert", key: "a", toVersion: 10 };
-  const state = foundState(["a 12 text/plain 1"], [setOf("a", 11), setOf("a", 12)]);
+  const state = foundState(["a 12 text/plain 1"], [setOf("a", 11, "1"), setOf("a", 12, "1")]);
   throws(() => found([[put("a", "1"), committed(10)], [revert]], state), {
     name: "AssertionError",
   });
+});
+
+const overwritten: [Command, CommandResult?][] = [
+  [put("a", "1"), committed(10)],
+  [{ kind: "revert", key: "a", toVersion: 10 }],
+  [put("a", "2")],
+  [put("a", "3")],
+];
+/** Returns the state after `a` was set to each of three texts, from version 11 on. */
+const stateAfter = (texts: string[]) =>
+  foundState([`a 13 text/plain ${texts[2]}`], texts.map((text, at) => setOf("a", 11 + at, text)));
+
+Deno.test("explainRecovered() orders unknown writes by values that were overwritten since", () => {
+  for (const texts of [["1", "2", "3"], ["2", "1", "3"]]) {
+    const { model } = found(overwritten, stateAfter(texts));
+    deepEqual([11, 12, 13].map((version) => model.get("a", version)?.text), texts);
+  }
+});
+
+Deno.test("explainRecovered() refuses a wrong value that was overwritten since", () => {
+  for (const texts of [["1", "9", "3"], ["2", "2", "3"]]) {
+    throws(() => found(overwritten, stateAfter(texts)), { name: "AssertionError" });
+  }
 });
 
 const wrongStates: { name: string; state: FoundState }[] = [
@@ -258,22 +281,22 @@ const wrongStates: { name: string; state: FoundState }[] = [
   },
   {
     name: "a value nobody wrote",
-    state: foundState(["a 10 text/plain 1", "z 11 text/plain 9"], [setOf("z", 11)]),
+    state: foundState(["a 10 text/plain 1", "z 11 text/plain 9"], [setOf("z", 11, "9")]),
   },
   { name: "a value that is not whole", state: foundState(["a 10 text/plain "]) },
   {
     name: "a later unknown write without the one before",
-    state: foundState(["a 12 text/plain 3"], [setOf("a", 12)]),
+    state: foundState(["a 12 text/plain 3"], [setOf("a", 12, "3")]),
   },
   {
     name: "an unknown write whose version is not above the acknowledged",
-    state: foundState(["a 10 text/plain 1", "b 9 text/plain 2"], [setOf("b", 9)]),
+    state: foundState(["a 10 text/plain 1", "b 9 text/plain 2"], [setOf("b", 9, "2")]),
   },
   {
     name: "unknown writes whose versions do not rise",
     state: foundState(["a 11 text/plain 3", "b 12 text/plain 2"], [
-      setOf("a", 11),
-      setOf("b", 12),
+      setOf("a", 11, "3"),
+      setOf("b", 12, "2"),
     ]),
   },
   {

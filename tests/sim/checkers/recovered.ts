@@ -2,8 +2,8 @@
  * Checks that the state after a restart follows from the answers before.
  *
  * Every acknowledged command is there. Those whose outcome nobody heard lay behind them in one log, of
- * which a prefix is there. Nothing else is. Which versions they got tells a watch that is opened at
- * once; that it tells the truth is what the values that were found must bear out.
+ * which a prefix is there. Nothing else is. The histories of the keys tell which versions they got
+ * and what each wrote. The final state is not enough, since several orders can lead to it.
  *
  * The log has them in the order in which they were asked, except that a command which reads before it
  * is proposed may enter it later, or never (`mayWait`). No command overtakes one that does not wait.
@@ -16,8 +16,7 @@ import { ConsensusError } from "../../../consensus/errors.ts";
 import { footprint } from "../../../sharding/shard/commands/command.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { Commit, History, HistoryEntry } from "./history.ts";
-import { Model } from "./model.ts";
-import type { ModelChange } from "./model.ts";
+import { lineOf, Model } from "./model.ts";
 
 /** The leader probes a command with more keys in slices, even if it only writes. */
 const unprobedKeyCountMax = 8;
@@ -30,10 +29,11 @@ export interface Expectation {
   readonly unknown: readonly HistoryEntry[];
 }
 
-/** A commit as a watch tells of it. */
+/** A commit as the histories of its keys tell of it. */
 export interface ToldCommit {
   readonly version: number;
-  readonly changes: readonly ModelChange[];
+  /** One line per key that it set or deleted, as `lineOf` prints it, in any order. */
+  readonly lines: readonly string[];
 }
 
 /** State of a node after a restart. */
@@ -149,7 +149,7 @@ function* outcomesOf(entry: HistoryEntry, so: Recovered, found: FoundState): Gen
   if (told !== undefined && told.version > model.version) {
     const next = model.clone();
     next.apply(command, told.version, request);
-    if (changesLine(next.changes) === changesLine(told.changes)) {
+    if (isTold(next, told)) {
       const commit = { entry, version: told.version, changes: next.changes, model: next };
       yield { model: next, commits: [...commits, commit], appliedCount };
     }
@@ -182,9 +182,10 @@ function isFound(model: Model, found: FoundState): boolean {
     model.ruleLines().join("\n") === found.ruleLines.join("\n");
 }
 
-/** Returns the changes of a commit as text in which equal changes are equal, whatever their order. */
-export function changesLine(changes: readonly ModelChange[]): string {
-  return changes.map(({ key, kind }) => `${kind} ${key}`).sort().join();
+/** Tells whether the last command of a model wrote the same keys and values as a commit. */
+function isTold(model: Model, told: ToldCommit): boolean {
+  const lines = model.changes.map(({ key }) => lineOf(key, model.entry(key)?.value));
+  return lines.sort().join("\n") === told.lines.toSorted().join("\n");
 }
 
 /** Returns where two states differ, for a report. */

@@ -20,7 +20,6 @@ import type {
 import type { SnapshotHold } from "../../../sharding/shard/api/database.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { lineOf, modelValue, ruleLine } from "../checkers/model.ts";
-import type { ModelChange } from "../checkers/model.ts";
 import type { FoundState } from "../checkers/recovered.ts";
 import type { Scheduler } from "../time/scheduler.ts";
 import { SimClock } from "../time/sim_clock.ts";
@@ -163,13 +162,14 @@ export class SimNode {
     await database.fresh(this.deadline());
     const snapshot = database.hold({ kind: "read", owner: "test" });
     try {
-      const changes = new Map<number, ModelChange[]>();
+      const written = new Map<number, string[]>();
       for (const key of options.keys) {
         const { versions } = await database.history(key, { ...this.deadline(), limit: 10_000 });
-        for (const { kind, version } of versions) {
+        for (const { kind, version, value } of versions) {
           const isWritten = kind === "set" || kind === "delete";
           if (isWritten && version > options.behind && version <= snapshot.version) {
-            changes.set(version, [...changes.get(version) ?? [], { key, kind }]);
+            const line = lineOf(key, value && modelValue(value));
+            written.set(version, [...written.get(version) ?? [], line]);
           }
         }
       }
@@ -178,7 +178,7 @@ export class SimNode {
         lines: await this.#lines(snapshot, 1_000),
         version: snapshot.version,
         ruleLines: rules.map(({ prefix, term }) => ruleLine(prefix, term)).sort(),
-        tail: [...changes].map(([version, changes]) => ({ version, changes }))
+        tail: [...written].map(([version, lines]) => ({ version, lines }))
           .sort((left, right) => left.version - right.version),
       };
     } finally {
