@@ -24,9 +24,9 @@ async function race(
 
 const previousOf = ({ responses }: Json): Json => responses[0].response_put.prev_kv;
 
-for (const [shardCount, protocolVersion] of [[1, 17], [3, 17], [1, 16]]) {
-  Deno.test(`etcd: transactions on a hot key all commit, with ${shardCount} shards and protocol ${protocolVersion}`, async () => {
-    const ports = await openPorts(simWorld(), 3, { shardCount, protocolVersion, diskLatencyMs: 5 });
+for (const shardCount of [1, 3]) {
+  Deno.test(`etcd: transactions on a hot key all commit, with ${shardCount} shards`, async () => {
+    const ports = await openPorts(simWorld(), 3, { shardCount, diskLatencyMs: 5 });
     const far = (at: number) => ({ request_put: { key: `far/${at}` } });
     await ports[0].put(key, "off");
     const bounded = await race(ports, 48, (at) => ({
@@ -55,6 +55,13 @@ for (const [shardCount, protocolVersion] of [[1, 17], [3, 17], [1, 16]]) {
       failure: [put("lost"), far(at)],
     }));
     deepEqual(swaps.map(({ succeeded }) => succeeded === true), swaps.map((_, at) => at === 0));
+
+    // A commit cannot compare with a future revision, so these conflict until they queue.
+    const queued = await race(ports, 48, (at) => ({
+      compare: [{ key, target: "MOD", result: "LESS", mod_revision: 2 ** 52 }],
+      success: [put("off"), far(at)],
+    }));
+    equal(new Set(queued.map((one) => previousOf(one).version)).size, 48);
   });
 }
 

@@ -11,8 +11,8 @@ import { openPorts, type Settings, type SimPort } from "./sim_port.ts";
 
 const all = prefix("k/");
 
-async function filledPort(count: number, settings: Settings, nodeCount = 1): Promise<SimPort> {
-  const [port] = await openPorts(simWorld(), nodeCount, {
+async function filledPort(count: number, settings: Settings): Promise<SimPort> {
+  const [port] = await openPorts(simWorld(), 1, {
     segmentSizeBytes: 8_388_608,
     ...settings,
   });
@@ -61,12 +61,6 @@ Deno.test("etcd: a range that is too large to delete keeps all its keys", async 
   const txn = { success: [{ request_delete_range: all }] };
   match((await port.call("kv/txn", txn)).message, /select fewer keys/);
   equal(await countAt(port, 0), 16_000);
-});
-
-Deno.test("etcd: a bulk deletion is refused before peer protocol 17", async () => {
-  const port = await filledPort(13_000, { shardCount: 2, protocolVersion: 16 }, 2);
-  match((await port.call("kv/deleterange", all)).message, /until all members support it/);
-  equal(await countAt(port, 0), 13_000);
 });
 
 Deno.test("etcd: a watch gets a large deletion in one response", async () => {

@@ -386,15 +386,6 @@ Deno.test("etcd: the member list has a node as soon as it serves, and omits one 
   deepEqual(await urls(), [first.node.etcdUrl, second.node.etcdUrl]);
 });
 
-Deno.test("etcd: writes wait until every member has peer protocol 16", async () => {
-  await using nodes = new Nodes();
-  const { root, etcd } = await start(nodes, { shards: "1", peerProtocol: "15" });
-  await root.http("PUT /v1/kv/a", { body: 1 });
-  equal((await etcd.call("kv/range", { key: "a" })).count, "1");
-  match((await etcd.call("kv/put", { key: "a" })).message, /until all members support it/);
-  match((await etcd.call("lease/grant", { TTL: 60 })).message, /until all members support it/);
-});
-
 Deno.test("etcd: a watch can follow the list of a new, empty database", async () => {
   await using nodes = new Nodes();
   const { etcd } = await start(nodes, { shards: "1" });
