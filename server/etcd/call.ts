@@ -9,9 +9,8 @@ import { smallBodyBytes } from "../admission/controller.ts";
 import type { AppContext } from "../http/context.ts";
 import type { Exchange, MainExchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
-import type { HeaderList } from "../wire/deno_internals.ts";
+import { DirectResponse, type HeaderList } from "../wire/direct_request.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
-import { RequestHeaders } from "../wire/fast_request.ts";
 import { timeoutMsMax } from "../wire/limits.ts";
 import { electionWaitMs } from "../node/defaults.ts";
 import { isTooComplex } from "./complexity.ts";
@@ -217,8 +216,7 @@ export function framed(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
 }
 
 /** Returns the `Authorization` that a request's token stands for. etcd's clients send it without a scheme. */
-export function authorizationOf(request: Request): string | null {
-  const headers = new RequestHeaders(request);
+export function authorizationOf({ headers }: Request): string | null {
   const token = headers.get("token") || headers.get("authorization") ||
     headers.get("grpc-metadata-token");
   if (!token) return null;
@@ -278,7 +276,8 @@ export function toWireError(response: Response, path: string): Response {
   const message = decodeURIComponent(headers.get("grpc-message") ?? "");
   headers.delete("grpc-status");
   headers.delete("grpc-message");
-  return Response.json({ error: message, code, message }, {
+  headers.set("content-type", "application/json");
+  return new DirectResponse(JSON.stringify({ error: message, code, message }), {
     status: gatewayStatusOf(code),
     headers,
   });

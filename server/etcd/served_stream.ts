@@ -11,8 +11,7 @@ import { ErrorCode } from "../http2/frames.ts";
 import type { HttpStream } from "../http2/stream.ts";
 import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
-import { hasInternals, type HeaderList, innerResponse } from "../wire/deno_internals.ts";
-import { DirectRequest } from "../wire/direct_request.ts";
+import { DirectRequest, DirectResponse, type HeaderList } from "../wire/direct_request.ts";
 import { problemOf } from "../wire/errors.ts";
 import { grpcType, statusFields } from "./call.ts";
 import { statusOf } from "./errors.ts";
@@ -87,18 +86,18 @@ export class ServedStream {
 
   #respond(response: Response): void {
     const stream = this.#stream;
-    const inner = hasInternals ? innerResponse(response) : undefined;
-    const source = inner?.body?.streamOrStatic;
-    const body = source !== undefined && "consumed" in source ? source.body : response.body;
-    const headers = inner?.headerList ?? [...response.headers];
+    const headers: HeaderList = [];
+    response.headers.forEach((value, name) => headers.push([name, value]));
     const isGrpc = headers.some((field) => field[0] === "content-type" && field[1] === grpcType);
-    if (typeof body === "string" || body instanceof Uint8Array) {
-      const bytes = typeof body === "string" ? Buffer.from(body) : body;
+    if (response instanceof DirectResponse) {
+      const { content } = response;
+      const bytes = typeof content === "string" ? Buffer.from(content) : content;
       if (!isGrpc) headers.push(["content-length", String(bytes.length)]);
       stream.respond(response.status, headers, false);
       stream.write(bytes);
       return stream.end(isGrpc ? okTrailers : []);
     }
+    const { body } = response;
     stream.respond(response.status, headers, body === null);
     if (body !== null) {
       this.#pipe(body, isGrpc).catch((error) => {

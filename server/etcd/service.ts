@@ -11,7 +11,6 @@ import type { Handler } from "../middleware/page_access.ts";
 import type { Route } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
 import type { RequestServer } from "../pipeline/request_server.ts";
-import { RequestHeaders } from "../wire/fast_request.ts";
 import { splitUrl } from "../wire/url.ts";
 import {
   answerProblem,
@@ -104,7 +103,7 @@ export function etcdHandler(server: RequestServer): Handler {
     const route = (server.authenticator.isOpen ? undefined : found?.open) ?? found?.route ??
       probeRoutes.get(path) ?? unknownRoute;
     // Without a leader, the current tokens will not arrive either.
-    const isImpatient = monitor.lacks("some") && requiresLeader(new RequestHeaders(request));
+    const isImpatient = monitor.lacks("some") && requiresLeader(request.headers);
     let response = server.serve(route, request, connection, isImpatient);
     const isRepeated = found?.isStream === true || (monitor.lacks("some") && !isImpatient);
     if (isRepeated) response = delayRefusal(response, server);

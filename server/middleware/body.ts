@@ -10,8 +10,8 @@
  */
 import { type Clock, countBuffer, joinInSteps, runSteps } from "../../storage/env/mod.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
+import { DirectRequest } from "../wire/direct_request.ts";
 import { RequestError } from "../wire/errors.ts";
-import { readWholeBody, takeBufferedBody } from "../wire/fast_request.ts";
 import { wasReset } from "../wire/stream_resets.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
 import { valueSizeAdvice } from "../wire/limits.ts";
@@ -93,12 +93,15 @@ export class BodyReader {
     const declared = declaredLength(length, limits);
     const isSmall = declared !== undefined && declared <= smallSizeBytes && !limits.isCrowded;
     if (!isSmall && limits.isFramed !== true) return this.#readChunks(owner, limits);
-    const buffered = owner.caller.isEnded === true ? undefined : takeBufferedBody(owner.request);
-    if (buffered !== undefined) return receivedWithin(owner, buffered, limits, declared);
+    const { request } = owner;
+    const source = request instanceof DirectRequest ? request.source : undefined;
+    if (source instanceof Uint8Array && owner.caller.isEnded !== true) {
+      return receivedWithin(owner, source, limits, declared);
+    }
     if (!isSmall) return this.#readChunks(owner, limits);
     return this.#inTime(
       owner,
-      readWholeBody(owner.request),
+      request.bytes(),
       (bytes) => receivedWithin(owner, bytes, limits, declared),
     );
   }

@@ -34,7 +34,6 @@ import { type BodyForm, mediaTypes } from "../wire/forms.ts";
 import { orderSizeBytesMax, stalenessMsDefault, timeoutMsDefault } from "../wire/limits.ts";
 import { packMessage } from "../wire/message_pack.ts";
 import type { freshnessQuery } from "../wire/parameters.ts";
-import { RequestHeaders } from "../wire/fast_request.ts";
 import { needsNormalizing, normalizeQuery } from "../wire/query_encoding.ts";
 import { splitUrl } from "../wire/url.ts";
 import { wellFormedJson } from "../wire/portable_json.ts";
@@ -96,7 +95,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   readonly context: Context;
   readonly request: Request;
   readonly method: string;
-  readonly headers: RequestHeaders;
+  readonly headers: Headers;
   readonly resources: RequestResources;
   readonly response: ResponseBuilder;
   readonly usage: RequestUsage = new RequestUsage();
@@ -170,7 +169,9 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
     this.startedAtMs = host.context.clock.monotonicMs();
     this.deadlineMs = this.startedAtMs + electionWaitMs(host.context.config, timeoutMsDefault);
     this.#host = host;
-    this.headers = new RequestHeaders(request);
+    this.headers = request.headers;
+    // This loads all headers together. Otherwise each `get` calls into the runtime, and fails after the response.
+    this.headers.has("a");
     this.resources = new RequestResources(host, this);
     this.response = new ResponseBuilder(this, host.admission.memory);
     const { config } = host.context;

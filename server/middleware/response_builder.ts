@@ -6,9 +6,8 @@
 import type { MemoryGuard } from "../admission/memory_guard.ts";
 import type { Freshness } from "../node/mod.ts";
 import type { RequestUsage } from "../telemetry/request_usage.ts";
+import { DirectRequest, DirectResponse } from "../wire/direct_request.ts";
 import type { ProblemBody } from "../wire/errors.ts";
-import type { RequestHeaders } from "../wire/fast_request.ts";
-import { appendGenerated, okResponse } from "../wire/fast_response.ts";
 import { wellFormedJson } from "../wire/portable_json.ts";
 import { versionstampText } from "../wire/times.ts";
 import {
@@ -24,8 +23,8 @@ import type { SharedBody } from "./shared_body.ts";
 /** The request that is answered. */
 export interface Recipient {
   readonly method: string;
-  readonly headers: RequestHeaders;
-  readonly connection: object | undefined;
+  readonly request: Request;
+  readonly headers: Headers;
   readonly requestId: string;
   readonly sendsRequestId: boolean;
   readonly usage: RequestUsage;
@@ -78,7 +77,7 @@ export class ResponseBuilder {
 
   /** Returns an answer with the headers that the client has asked for. */
   build(status: number, contentType: string, body: AnswerBody): Response {
-    const { method, connection, headers, usage } = this.#to;
+    const { method, request, usage } = this.#to;
     if (method === "HEAD") return this.#completed(new Response(null, initOf(status, contentType)));
     const isWhole = typeof body === "string" || body instanceof Uint8Array;
     if (isWhole) this.#memory.count(body.length);
@@ -92,15 +91,13 @@ export class ResponseBuilder {
       const bytes = typeof body === "string" ? encoder.encode(body) : body;
       return this.#answerLarge(initOf(status, contentType), bytes);
     }
-    if (status !== 200) return this.#completed(new Response(body, initOf(status, contentType)));
-    if (isWhole) {
-      // A program that embeds the node passes no connection.
-      const isForSocket = connection !== undefined && headers.isServed;
-      return this.#completed(okResponse(body, contentType, isForSocket), status);
-    }
-    const response = new Response(body);
-    response.headers.append("content-type", contentType);
-    return this.#completed(response);
+    // The runtime takes longer to convert options than to apply its defaults.
+    const init = status === 200 ? undefined : { status };
+    const response = isWhole && request instanceof DirectRequest
+      ? new DirectResponse(body, init)
+      : new Response(body, init);
+    response.headers.set("content-type", contentType);
+    return this.#completed(response, status);
   }
 
   /** Returns an answer with status 200 whose body takes no memory of its own. */
@@ -161,10 +158,10 @@ export class ResponseBuilder {
   #completed(response: Response, status: number = response.status): Response {
     // Without it, caches derive a lifetime from Last-Modified or Expires, and keep 404s too.
     // No cache may store the response to a `PUT`, so that saves a header.
-    if (this.#to.method !== "PUT") appendGenerated(response, "cache-control", "no-cache");
-    if (this.isNegotiated) appendGenerated(response, "vary", "accept");
+    if (this.#to.method !== "PUT") response.headers.append("cache-control", "no-cache");
+    if (this.isNegotiated) response.headers.append("vary", "accept");
     if (this.#sessionVersion !== undefined) {
-      appendGenerated(response, "ankylo-session", versionstampText(this.#sessionVersion));
+      response.headers.append("ankylo-session", versionstampText(this.#sessionVersion));
     }
     if (status >= 400 || this.#to.sendsRequestId) {
       response.headers.append("x-request-id", this.#to.requestId);

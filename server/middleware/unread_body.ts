@@ -45,7 +45,7 @@ export function mayHaveUnreadBody(route: RouteDescription, exchange: Exchange): 
   if (route.method === "GET") return false;
   // HTTP/2, which needs no `Host`, can send a body without announcing it.
   return (exchange.header("host") === null || exchange.header("content-type") !== null) &&
-    (exchange.headers.isServed || exchange.request.body !== null);
+    exchange.request.body !== null;
 }
 
 /**

@@ -1,9 +1,11 @@
 /**
- * A request that the node has parsed itself, without `Deno.serve`.
+ * The requests and responses of a server that the node runs itself, without `Deno.serve`.
  *
  * @module
  */
-import type { HeaderList } from "./deno_internals.ts";
+
+/** Headers in the order of the message. Names keep their case. */
+export type HeaderList = [name: string, value: string][];
 
 type UsedMembers = "method" | "url" | "headers" | "signal" | "body" | "bytes";
 
@@ -11,10 +13,9 @@ type UsedMembers = "method" | "url" | "headers" | "signal" | "body" | "bytes";
 export class DirectRequest implements Pick<Request, UsedMembers> {
   readonly method: string;
   readonly url: string;
-  readonly headerList: HeaderList;
+  readonly headers: Headers;
   /** The body: bytes if it had arrived when the request was dispatched. */
   source: Uint8Array<ArrayBuffer> | ReadableStream<Uint8Array<ArrayBuffer>>;
-  #headers: Headers | undefined;
   #controller: AbortController | undefined;
   #isAborted = false;
 
@@ -25,12 +26,8 @@ export class DirectRequest implements Pick<Request, UsedMembers> {
   ) {
     this.method = head.method;
     this.url = url;
-    this.headerList = head.headers;
+    this.headers = new Headers(head.headers);
     this.source = source;
-  }
-
-  get headers(): Headers {
-    return this.#headers ??= new Headers(this.headerList);
   }
 
   get signal(): AbortSignal {
@@ -52,5 +49,15 @@ export class DirectRequest implements Pick<Request, UsedMembers> {
   abort(): void {
     this.#isAborted = true;
     this.#controller?.abort();
+  }
+}
+
+/** A response whose body can be sent at once. `Response` yields even a short body only asynchronously. */
+export class DirectResponse extends Response {
+  readonly content: string | Uint8Array;
+
+  constructor(body: string | Uint8Array<ArrayBuffer>, init?: ResponseInit) {
+    super(body, init);
+    this.content = typeof body === "string" ? body : new Uint8Array(body);
   }
 }

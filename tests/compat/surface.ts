@@ -154,7 +154,7 @@ function* sourceEntries(): Generator<string> {
     if (!path.endsWith(".ts")) continue;
     for (
       const [, name] of text.matchAll(
-        /(?:headers\.append\(|appendGenerated\(response,)\s*"([a-z-]+)"/g,
+        /headers\.append\(\s*"([a-z-]+)"/g,
       )
     ) {
       yield `header ${name}`;

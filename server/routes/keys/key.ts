@@ -23,7 +23,6 @@ import { modificationLimit } from "../../middleware/write_headers.ts";
 import { isDefaultType, servedType, storedTypeHeader } from "../../wire/charset.ts";
 import { contentType as typeField, isMediaRange, parseType } from "../../wire/entries.ts";
 import { matchesVersion, writeCondition } from "../../wire/etags.ts";
-import { appendGenerated } from "../../wire/fast_response.ts";
 import { flag, moment, ruleBroken, ttl, unreadable } from "../../wire/fields.ts";
 import { checkKey, keyDetails } from "../../wire/keys.ts";
 import { freshnessQuery, waitQuery } from "../../wire/parameters.ts";
@@ -379,19 +378,19 @@ export function answerWritten(
   const response = exchange.form === "json"
     ? exchange.answerJson(`{"versionstamp":"${versionstamp}"}` as Json<TypeOf<typeof written>>)
     : exchange.answerObject({ versionstamp });
-  appendGenerated(response, "etag", entityTag(version));
+  response.headers.append("etag", entityTag(version));
   return response;
 }
 
 /** Appends the headers that tell a client which version it has, and until when. */
 function withValidators(response: Response, { version, expiresAt, lease }: StoredValue): Response {
-  if (lease !== undefined) appendGenerated(response, "ankylo-lease", lease);
-  appendGenerated(response, "etag", entityTag(version));
-  appendGenerated(response, "last-modified", httpDate(Math.floor(version / 1_000_000)));
+  if (lease !== undefined) response.headers.append("ankylo-lease", lease);
+  response.headers.append("etag", entityTag(version));
+  response.headers.append("last-modified", httpDate(Math.floor(version / 1_000_000)));
   if (expiresAt !== undefined) {
     // Rounded up: the value must not be gone before the client expects it.
-    appendGenerated(response, "expires", httpDate(Math.ceil(expiresAt / 1_000_000)));
-    appendGenerated(response, "ankylo-expires-at", timeText(expiresAt));
+    response.headers.append("expires", httpDate(Math.ceil(expiresAt / 1_000_000)));
+    response.headers.append("ankylo-expires-at", timeText(expiresAt));
   }
   return response;
 }
