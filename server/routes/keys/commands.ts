@@ -26,7 +26,6 @@ import { keyDetails, keyShown, keyText } from "../../wire/keys.ts";
 import { patchProblem } from "../../wire/patch_problems.ts";
 import { oldestDetails, versionstampText } from "../../wire/times.ts";
 import { leaseRefusal } from "../../wire/leases.ts";
-import { shortDigest } from "../../wire/short_digest.ts";
 import { valueSizeAdvice } from "../../wire/limits.ts";
 
 /** Parts of a request that decide whether it is the same as an earlier one. */
@@ -127,8 +126,6 @@ function* digest(
   // Each update is a call into the runtime, which costs more than hashing a short text.
   let joined = "";
   for (const text of texts) joined += `${text.length}:${text}`;
-  const short = shortDigest(joined, body);
-  if (short !== undefined) return short;
   const hash = createHash("sha256").update(joined, "utf8");
   for (; body.length > hashedBytesPerStep; body = body.subarray(hashedBytesPerStep)) {
     hash.update(body.subarray(0, hashedBytesPerStep));
