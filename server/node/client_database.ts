@@ -23,7 +23,7 @@ export function openClientDatabase(
   parts: NodeParts,
   limits: DatabaseLimits,
 ): LocalDatabase {
-  const { router, serving, control: { features } } = parts;
+  const { router, serving } = parts;
   const database = new LocalDatabase({
     replica: router.replica,
     serving,
@@ -38,15 +38,12 @@ export function openClientDatabase(
     watches: router.watches,
     history: parts.history,
     identify: (touched) => router.identify(touched),
-    features,
     hasSeveralShards: () => parts.control.shardMap.count > 1,
     shardOf: (key) => parts.control.shardMap.shardOf(key),
     recoveredVersion: (deadlineMs) => recoveredVersion(parts, { deadlineMs }),
     leases: new LeaseGateway({
       calls: parts.calls,
       groupOf: (key) => router.groupOf(key),
-      enable: (deadlineMs, feature) => features.enable(feature ?? "leases", deadlineMs),
-      checkMembers: () => features.checkReachable("leases"),
       serving,
     }),
     placed: router.placed.reads,

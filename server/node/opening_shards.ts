@@ -330,10 +330,7 @@ function workOpener(
       fence: replica.isShared ? () => fenceOf(machine.state, { clusterId, groupId }) : undefined,
       recoveredVersion: () => knownRecoveredVersion({ machine, time: given.time }),
       database,
-      leases: {
-        counts: leases.counts,
-        enable: (deadlineMs) => control.features.enable("leases", deadlineMs, { hasData: true }),
-      },
+      leases: { counts: leases.counts },
       watches: router.changeListenerFor(replica),
       successor: () => replica.isServing || shards.get(groupId) !== undefined ? undefined : router,
       onFilled: () => shards.look(),

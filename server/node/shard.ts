@@ -91,7 +91,7 @@ export interface ShardConfig {
   recoveredVersion?(): number;
   /** All shards, for the work on unique indexes. */
   readonly database: Pick<Database, "catalog" | "getMany" | "run">;
-  readonly leases: Pick<ReaperConfig, "counts" | "enable">;
+  readonly leases: Pick<ReaperConfig, "counts">;
   /** Returns the way to all shards once others have taken the place of this one; undefined until then. */
   successor(): Pick<Router, "leader" | "gate"> | undefined;
   /** Called when a shard that does not serve here may have become whole. */

@@ -68,11 +68,11 @@ export class SwapWinners {
   }
 }
 
-/** Returns true for `set` and `delete`. Of the later mutations that write a value, `set_stamped` writes another key. */
+/** Returns true for `set` and `delete`. Other mutations that write a value read the old one, or write another key. */
 function replaces(mutation: Parameters<typeof traitsOf>[0]): boolean {
   const traits = traitsOf(mutation);
   return traits?.writes === "tombstone" ||
-    (traits?.writes === "value" && traits.feature === undefined);
+    (traits?.reads === "nothing" && traits.lease === "reset");
 }
 
 function isDrawn({ fingerprint }: RequestIdentity): boolean {

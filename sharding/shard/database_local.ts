@@ -15,8 +15,6 @@
  */
 import { type Clock, invariant } from "../../storage/env/mod.ts";
 import { type Catalog, tryGets } from "../../storage/mod.ts";
-import { ShardError } from "./model/errors.ts";
-import { isHolderCheck } from "./commands/holder_check.ts";
 import { footprint } from "./commands/command.ts";
 import { type AbandonedSpan, checkKept } from "./model/abandoned_span.ts";
 import type {
@@ -51,7 +49,7 @@ import type {
   WatchRequest,
   WriteOptions,
 } from "./api/database.ts";
-import { type ClusterFeatures, uncheckedFeatures } from "./api/features.ts";
+import { uncheckedFeatures } from "./api/features.ts";
 import { toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
 import type { StoreValue } from "./model/replica_store.ts";
@@ -106,7 +104,6 @@ export class LocalDatabase implements Database, ShardReader {
   readonly #replica: ReplicaView;
   readonly #config: LocalDatabaseConfig;
   readonly #clock: Clock;
-  readonly #features: ClusterFeatures;
   readonly #attempt: Attempt;
   readonly #writer: CommandWriter;
   readonly #versions: VersionSelector;
@@ -120,14 +117,13 @@ export class LocalDatabase implements Database, ShardReader {
     this.#replica = config.replica;
     this.#config = config;
     this.#clock = config.clock;
-    this.#features = config.features ?? uncheckedFeatures;
     this.#attempt = retryingAfter(config.repair);
     this.#writer = new CommandWriter(config, this);
     this.#versions = new VersionSelector(config);
     this.#points = new PointReader(config, this.#versions);
     this.#queries = new QueryReader({
       reader: this,
-      features: this.#features,
+      features: uncheckedFeatures,
       clock: config.clock,
     });
     this.#transactions = new TransactionRunner(config, {
@@ -271,7 +267,7 @@ export class LocalDatabase implements Database, ShardReader {
     );
   }
 
-  /** Returns the idempotency record of a request. Needs peer protocol 17. */
+  /** Returns the idempotency record of a request. */
   recordOf(
     key: string,
     options: { readonly id: Uint8Array; readonly deadlineMs: number },
@@ -379,9 +375,6 @@ export class LocalDatabase implements Database, ShardReader {
     options: Pick<ReadOptions & WriteOptions, "deadlineMs" | "at" | "budgetBytes">,
     limitBytes: number = readsSizeBytesMax,
   ): Promise<CommandResult> {
-    const unsupported = command.checks.some(isHolderCheck) &&
-      this.#features.refusal("holderChecks");
-    if (unsupported) return Promise.reject(new ShardError("upgrading", unsupported));
     const { reads: keys } = footprint(command);
     const sizeBytesMax = Math.min(limitBytes, this.#config.resultSizeBytesMax ?? Infinity);
     if (options.budgetBytes !== undefined) {

@@ -38,6 +38,7 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/shard/documents"],
   ["sharding/shard/patches"],
   ["sharding/shard/conflicts"],
+  ["sharding/shard/legacy"],
   ["sharding/shard/indexes"],
   ["sharding/shard/commands"],
   ["sharding/shard/statistics"],

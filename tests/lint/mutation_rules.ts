@@ -18,7 +18,7 @@ export const branchingPaths: readonly string[] = [
   // Batch operations as commands, the cost of a JSON Patch, and the rounding check of older clusters.
   "sharding/shard/writes/batch.ts",
   "sharding/shard/writes/batch_weights.ts",
-  "sharding/shard/writes/exact_commands.ts",
+  "sharding/shard/writes/current_rules.ts",
   // The HTTP parser.
   "server/routes/keys/mutations.ts",
 ];

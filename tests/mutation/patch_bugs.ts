@@ -39,13 +39,6 @@ export const patchBugs: readonly PlantedBug[] = [
     tests: properties,
   },
   {
-    name: "patch: an older member that is down does not hold edits back",
-    file: "sharding/shard/writes/compatibility.ts",
-    find: "enableFeatures(command, features, deadlineMs)",
-    replace: "undefined as ReturnType<typeof enableFeatures>",
-    tests: ["tests/sharding/router/edits_test.ts"],
-  },
-  {
     name: "patch: a batch ignores the sizes of its documents",
     file: "sharding/shard/writes/batch_weights.ts",
     find: "value?.bytes.length ?? 0",

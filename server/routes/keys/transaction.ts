@@ -61,7 +61,7 @@ import {
 import { outcome, state } from "../queues/queue_requests.ts";
 import { warnOfInvalidBytes } from "./json_warnings.ts";
 import { warnOfReplacingMerges } from "./merge_warnings.ts";
-import { explainUnreadable, withStrictChecks } from "./strict_checks.ts";
+import { explainUnreadable } from "./unreadable_values.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
 import { checkJobEdits } from "../queues/queue_links.ts";
 import { warnOfUnpairedConditions } from "./unpaired_warnings.ts";
@@ -159,8 +159,7 @@ export const transactionRoutes = [workerRoute({
     );
     const { clock } = exchange.context;
     const fields = readFields(transactionFields, value);
-    const given = await runSteps(readTransaction(fields, exchange), clock);
-    const command = await withStrictChecks(exchange, given);
+    const command = await runSteps(readTransaction(fields, exchange), clock);
     exchange.resources.countOperations(command.mutations.length + command.reads.length);
     await warnOfJsonAsText(exchange, command.mutations);
     const linked = warnOfLinkedIncrements(exchange, command.mutations);

@@ -6,7 +6,6 @@
  *
  * @module
  */
-import type { Feature } from "../../../consensus/mod.ts";
 import { countOf } from "../conflicts/count.ts";
 import type { Intent } from "../conflicts/rule.ts";
 import { contentTypeU64 } from "../model/kv_number.ts";
@@ -20,21 +19,10 @@ import {
 import { endsLease, type LeaseMutation } from "./lease_mutation.ts";
 import type { Arithmetic, KvArithmetic, Mutation, MutationOp, Patch } from "./mutation_types.ts";
 
-/** The protocol features that introduced mutations, oldest first. */
-export const mutationFeatures = [
-  "extendedMutations",
-  "leases",
-  "patches",
-  "upserts",
-  "etcd",
-] as const satisfies readonly Feature[];
-
 /** The properties of one kind of mutation. */
 export type MutationTraits<Op extends MutationOp = MutationOp> = Columns<Op> & Inheritance;
 
 interface Columns<Op extends MutationOp> {
-  /** The protocol feature that all members need before it is proposed; undefined if every version has it. */
-  readonly feature: typeof mutationFeatures[number] | undefined;
   /** What it needs of the stored value. Any read requires the read permission, and is prefetched. */
   readonly reads: "nothing" | "presence" | "value";
   /**
@@ -108,7 +96,6 @@ const addsU64 = {
 };
 
 const plainSet = {
-  feature: undefined,
   reads: "nothing",
   writes: "value",
   result: "none",
@@ -121,7 +108,6 @@ const plainSet = {
 } as const;
 
 const arithmetic = {
-  feature: undefined,
   reads: "value",
   writes: "number",
   result: "number",
@@ -134,7 +120,6 @@ const arithmetic = {
 } as const;
 
 const kvArithmetic = {
-  feature: "extendedMutations",
   reads: "value",
   writes: "number",
   result: "none",
@@ -147,7 +132,6 @@ const kvArithmetic = {
 } as const;
 
 const documentPatch = {
-  feature: "patches",
   reads: "value",
   writes: "document",
   result: "document",
@@ -164,7 +148,6 @@ const fieldArithmetic = { ...documentPatch, result: "number", sizeOf: noSize } a
 const mutationTraits: { readonly [Op in MutationOp]: MutationTraits<Op> } = {
   set: plainSet,
   delete: {
-    feature: undefined,
     reads: "presence",
     writes: "tombstone",
     result: "none",
@@ -176,7 +159,6 @@ const mutationTraits: { readonly [Op in MutationOp]: MutationTraits<Op> } = {
     link: replaces,
   },
   append: {
-    feature: undefined,
     reads: "value",
     writes: "suffix",
     result: "none",
@@ -191,7 +173,6 @@ const mutationTraits: { readonly [Op in MutationOp]: MutationTraits<Op> } = {
   min: { ...arithmetic, link: takesMin },
   max: { ...arithmetic, link: takesMax },
   touch: {
-    feature: "extendedMutations",
     reads: "value",
     writes: "expiry",
     result: "found",
@@ -205,9 +186,8 @@ const mutationTraits: { readonly [Op in MutationOp]: MutationTraits<Op> } = {
   kv_sum: kvArithmetic,
   kv_min: { ...kvArithmetic, link: takesMin },
   kv_max: { ...kvArithmetic, link: takesMax },
-  set_stamped: { ...plainSet, feature: "extendedMutations", lease: "detach" },
+  set_stamped: { ...plainSet, lease: "detach" },
   lease: {
-    feature: "leases",
     reads: "value",
     writes: "lease",
     result: "none",
@@ -219,10 +199,10 @@ const mutationTraits: { readonly [Op in MutationOp]: MutationTraits<Op> } = {
     link: replaces,
   },
   merge: documentPatch,
-  merge_upsert: { ...documentPatch, feature: "upserts" },
+  merge_upsert: documentPatch,
   patch: documentPatch,
-  overwrite: { ...plainSet, feature: "patches", reads: "value", ttl: "keep", lease: "attach" },
-  set_counted: { ...plainSet, feature: "etcd", reads: "value" },
+  overwrite: { ...plainSet, reads: "value", ttl: "keep", lease: "attach" },
+  set_counted: { ...plainSet, reads: "value" },
   field_add: { ...fieldArithmetic, link: { ...derives, isUnsummedIncrement: true } },
   field_min: fieldArithmetic,
   field_max: fieldArithmetic,

@@ -17,10 +17,6 @@ import { leaseCall } from "./keeper.ts";
 export interface LeaseGatewayConfig {
   readonly calls: Pick<GroupCalls, "retry" | "atLeaderOnce">;
   groupOf(key: string): GroupView;
-  /** Resolves once all members are known to support leases, or IDs of etcd. @throws {ShardError} `upgrading`. */
-  enable(deadlineMs: number, feature?: "etcd"): Promise<void> | undefined;
-  /** Checks that no member is known to be too old. @throws {ShardError} `upgrading`. */
-  checkMembers(): void;
   readonly serving: Pick<ServingGate, "confirm">;
 }
 
@@ -37,14 +33,9 @@ export class LeaseGateway {
 
   /** Runs a request. @throws {ShardError} */
   async call(question: LeaseRequest, deadlineMs: number): Promise<LeaseResult> {
-    const { calls, groupOf, enable, checkMembers, serving } = this.#config;
+    const { calls, groupOf, serving } = this.#config;
     const confirming = serving.confirm("unapplied", { deadlineMs });
     if (confirming !== undefined) await confirming;
-    if (question.op !== "grant") checkMembers();
-    else {
-      if (isEtcdLease(question.lease)) await enable(deadlineMs, "etcd");
-      await enable(deadlineMs);
-    }
     const key = leaseKeyOf(question.lease);
     const options = { deadlineMs, effect: effectOf(question) };
     const isUrgent = question.op === "renew";
@@ -65,7 +56,6 @@ export class LeaseGateway {
     const command = withAttachments(given, options.writer);
     const refusal = refusalOfAttachments(command);
     if (refusal !== undefined) return refusal;
-    await this.#config.enable(deadlineMs);
     const result = await propose(command, options);
     if (result.outcome !== "refused" || result.reason !== "lease_full") return result;
     // The limit is on attached keys, but the lease may still count some that are gone.

@@ -8,7 +8,6 @@
  */
 import { invariant } from "../../../storage/env/mod.ts";
 import type { Command, CommandResult, WriteOptions } from "../api/database.ts";
-import type { ClusterFeatures } from "../api/features.ts";
 import type { ServingGate } from "../api/serving_gate.ts";
 import { type Batch, type BatchedOperation, isBatchable } from "../commands/batch.ts";
 import { encodeCommand, footprint, refusalOf } from "../commands/command.ts";
@@ -18,15 +17,19 @@ import type { AppliedResult } from "../model/command_result.ts";
 import { toShardError } from "../model/failures.ts";
 import type { Offer } from "../replica/offer.ts";
 import type { BatchCommands } from "./batch_run.ts";
-import type { Compatibility, Write } from "./compatibility.ts";
+import { withCurrentRules } from "./current_rules.ts";
 import type { RecordedResults } from "./recorded_results.ts";
+
+/** A command and its options. */
+export interface Write {
+  readonly command: Command;
+  readonly options: WriteOptions;
+}
 
 /** Dependencies of a {@linkcode BatchSubmitter}. */
 export interface BatchSubmitterConfig {
   readonly leader: { run(offer: Offer, options: { deadlineMs: number }): Promise<AppliedResult> };
   readonly serving: ServingGate;
-  readonly features: ClusterFeatures;
-  readonly compatibility: Compatibility;
   readonly records: RecordedResults;
   readonly valueSizeBytesMax: number;
   /** May be outdated: the leader checks that it has all keys of a command. Absent in the database of one shard. */
@@ -44,10 +47,8 @@ export class BatchSubmitter {
 
   /** Returns undefined if all operations of a request must run alone. */
   commandsFor(options: WriteOptions): BatchCommands | undefined {
-    const { features, shardOf = () => 0 } = this.#config;
-    if (!this.#mayExecute(options) || !features.isAvailable("batchCommands")) return undefined;
-    if (features.olderMember("batchCommands") !== undefined) return undefined;
-    if (!isEnabled(features.enable("batchCommands", options.deadlineMs))) return undefined;
+    const { shardOf = () => 0 } = this.#config;
+    if (!this.#mayExecute(options)) return undefined;
     return {
       shardOf,
       prepare: (command, index) => this.#prepare({ command, options }, index),
@@ -62,12 +63,10 @@ export class BatchSubmitter {
   }
 
   #prepare(given: Write, index: number): BatchedOperation | undefined {
-    const { compatibility, valueSizeBytesMax, writerOf } = this.#config;
+    const { valueSizeBytesMax, writerOf } = this.#config;
     const { options } = given;
     if (options.refusalOf?.(given.command) !== undefined) return undefined;
-    const write = compatibility.rewrite(given.command, options);
-    // All operations are encoded with the options of the request.
-    if (write.options !== options || !isEnabled(compatibility.enable(write))) return undefined;
+    const write = { command: withCurrentRules(given.command), options };
     const command = involvesLease(write.command) ? this.#attach(write) : write.command;
     if (command === undefined || !isBatchable(command)) return undefined;
     if (refusalOf(command, valueSizeBytesMax) !== undefined) return undefined;
@@ -76,9 +75,8 @@ export class BatchSubmitter {
     return { index, command, writer: writerOf({ command, options }), touched };
   }
 
-  /** Adds the mutations that attach keys to leases; undefined if the lease gateway would wait or refuse. */
+  /** Adds the mutations that attach keys to leases; undefined if the lease gateway would refuse. */
   #attach({ command, options }: Write): Command | undefined {
-    if (!this.#config.features.isInUse("leases")) return undefined;
     const attached = withAttachments(command, options.writer);
     return refusalOfAttachments(attached) === undefined ? attached : undefined;
   }
@@ -106,11 +104,4 @@ export class BatchSubmitter {
     invariant(result.outcome === "batch", () => `A batch command has the result ${result.outcome}`);
     return result.results;
   }
-}
-
-/** Returns false while the first use of a feature is being recorded. That continues in the background. */
-function isEnabled(enabling: Promise<unknown> | undefined): boolean {
-  // If it fails, the next request tries again.
-  enabling?.catch(() => {});
-  return enabling === undefined;
 }

@@ -43,7 +43,7 @@ export interface BatchLog {
   readonly clock: Clock;
   /** Further gets fail with `overloaded` once this many bytes are read. */
   readonly resultSizeBytesMax?: number;
-  /** Returns undefined if every operation must run alone, as in a cluster with older members. */
+  /** Returns undefined if every operation must run alone. */
   commands?(): BatchCommands | undefined;
   /** Runs one operation alone, after the earlier ones on its key that were passed here. */
   propose(command: Command, options: WriteOptions): Promise<CommandResult>;

@@ -12,7 +12,7 @@ import {
   type Transaction,
 } from "../commands/transaction.ts";
 import { ShardError } from "../model/errors.ts";
-import { usesArrayPaths } from "./array_path_commands.ts";
+import { withCurrentRules } from "./current_rules.ts";
 import { runWithLargeReads } from "./large_reads.ts";
 import { RangeTransactions, type RangeTransactionsConfig } from "./range_transactions.ts";
 import type { CommandWriter, CommandWriterConfig } from "./writer.ts";
@@ -104,10 +104,7 @@ export class TransactionRunner {
 
   /** Evaluates checks with the semantics that they would have in the log. */
   #evaluate(command: Transaction, options: EvaluationOptions): Promise<CommandResult> {
-    const { writer, evaluate } = this.#target;
-    if (!usesArrayPaths(command)) return evaluate(command, options);
-    return writer.compatibility.rewriteRead(command, options.deadlineMs)
-      .then((rewritten) => evaluate(rewritten, options));
+    return this.#target.evaluate(withCurrentRules(command), options);
   }
 }
 

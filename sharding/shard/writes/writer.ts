@@ -18,7 +18,6 @@ import type {
   RequestIdentity,
   WriteOptions,
 } from "../api/database.ts";
-import { type ClusterFeatures, uncheckedFeatures } from "../api/features.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
 import type { ServingGate } from "../api/serving_gate.ts";
 import {
@@ -29,6 +28,7 @@ import {
   rewriteKindOf,
 } from "../commands/command.ts";
 import { firstKey, type Footprint, probeInSlices } from "../commands/footprint.ts";
+import type { Retention } from "../commands/retention.ts";
 import { involvesLease } from "../leases/attachment.ts";
 import type { LeaseGateway } from "../leases/gateway.ts";
 import { checkKept } from "../model/abandoned_span.ts";
@@ -41,11 +41,10 @@ import { failAfterTransient, KeyQueue, type Turn } from "../replica/key_queue.ts
 import type { Leader, Offer } from "../replica/leader.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
-import { commandOfOperation, runBatch } from "./batch.ts";
-import { BatchSubmitter } from "./batch_commands.ts";
-import { sharedRolesOf } from "./command_roles.ts";
-import { Compatibility, type Write } from "./compatibility.ts";
-import { batchHasArithmetic } from "./exact_commands.ts";
+import { runBatch } from "./batch.ts";
+import { BatchSubmitter, type Write } from "./batch_commands.ts";
+import { sharedRoleOf } from "./command_roles.ts";
+import { withCurrentRules } from "./current_rules.ts";
 import { RecordedResults, type RecordReader } from "./recorded_results.ts";
 
 /** Longest wait for all shards to apply a retention rule that has committed. */
@@ -65,8 +64,6 @@ export interface CommandWriterConfig {
   readonly nodeName: string;
   /** Absent in a database that serves no clients. */
   readonly leases?: LeaseGateway;
-  /** Absent in a database that serves no clients. */
-  readonly features?: ClusterFeatures;
   readonly repair?: Repair;
   hasSeveralShards?(): boolean;
   shardOf?(key: string): number;
@@ -81,10 +78,8 @@ type Reader = Pick<Database, "get" | "catalog" | "hold"> & RecordReader;
 
 /** Runs the commands, batches and lease requests that one node receives. */
 export class CommandWriter {
-  readonly compatibility: Compatibility;
   readonly #config: CommandWriterConfig;
   readonly #reader: Reader;
-  readonly #features: ClusterFeatures;
   readonly #records: RecordedResults;
   readonly #batches: BatchSubmitter;
   readonly #withRepair: Attempt;
@@ -93,18 +88,13 @@ export class CommandWriter {
   readonly #readSteps: { last?: Promise<unknown> } = {};
 
   constructor(config: CommandWriterConfig, reader: Reader) {
-    const { features = uncheckedFeatures, clock, hasSeveralShards } = config;
-    this.compatibility = new Compatibility({ features, database: reader, clock, hasSeveralShards });
     this.#config = config;
     this.#reader = reader;
-    this.#features = features;
     this.#records = new RecordedResults(config, reader);
     this.#withRepair = retryingAfter(config.repair);
     this.#writers = new WriterTexts(config.nodeName);
     this.#batches = new BatchSubmitter({
       ...config,
-      features,
-      compatibility: this.compatibility,
       records: this.#records,
       writerOf: (write) => this.#writerOf(write),
     });
@@ -118,13 +108,7 @@ export class CommandWriter {
   async run(command: Command, options: WriteOptions, turn?: Turn<Offer>): Promise<CommandResult> {
     const { serving, leases, repair } = this.#config;
 
-    // 1. Find out whether older members would compute a wrong result. A batch does that for all its operations.
-    const isInBatch = turn !== undefined;
-    if (!isInBatch && this.compatibility.needsGuard(command)) {
-      options = await this.compatibility.guard(command, options);
-    }
-
-    // 2. Refuse it for that reason, the cluster's role or a quota, unless it is the retry of an applied request.
+    // 1. Refuse it for the cluster's role or a quota, unless it is the retry of an applied request.
     const refusal = serving.refusal("write") ?? options.refusalOf?.(command);
     if (refusal !== undefined) {
       if (serving.recordedRole.name === "standby") {
@@ -136,16 +120,12 @@ export class CommandWriter {
       turn = undefined;
     }
 
-    // 3. Rewrite it for older members, and record the first use of its protocol features.
-    const write = this.compatibility.rewrite(command, options);
-    const enabling = this.compatibility.enable(write);
-    if (enabling !== undefined) await enabling.catch(throwShardError);
-
-    // 4. Validate it, and submit it to the leader of its shard. If that finds corruption, repeat it after the repair.
+    // 2. Validate it, and submit it to the leader of its shard. If that finds corruption, repeat it after the repair.
+    const write = { command: withCurrentRules(command), options };
     const needsLeases = leases !== undefined && (involvesLease(command) || isLinking(command));
     for (;;) {
       try {
-        if (command.kind === "retention") return await this.#submitRetention(write);
+        if (command.kind === "retention") return await this.#submitRetention(command, options);
         if (needsLeases) return await this.#submitWithLeases(write, leases, turn);
         return await this.#submit(write, turn);
       } catch (error) {
@@ -159,10 +139,6 @@ export class CommandWriter {
     operations: readonly BatchOperation[],
     options: BatchOptions,
   ): Promise<readonly BatchOperationResult[]> {
-    if (batchHasArithmetic(operations) && !this.#features.isAvailable("exactJson")) {
-      const commands = operations.map(commandOfOperation);
-      options = await this.compatibility.guardArithmetic(commands, options);
-    }
     const queues = new Map<string, KeyQueue<Offer>>();
     const newQueue = (): KeyQueue<Offer> => new KeyQueue(options.request && failAfterTransient);
     return await runBatch(operations, options, {
@@ -204,7 +180,6 @@ export class CommandWriter {
     }
     const invalid = refusalOf(command, valueSizeBytesMax);
     if (invalid !== undefined) return Promise.resolve(invalid);
-    this.compatibility.checkSupported(command);
     const offer = this.#offerOf(write, turn);
     const { past } = offer.touched;
     if (past !== undefined) checkKept(replica.abandoned, past.version);
@@ -246,18 +221,15 @@ export class CommandWriter {
       : await leases.write(command, options, submit);
   }
 
-  /** Changes a retention rule. It waits for all shards by reading the catalog, which involves each of them. */
-  async #submitRetention(write: Write): Promise<CommandResult> {
+  /** Changes a retention rule. Several shards change atomically, by a declaration. */
+  async #submitRetention(command: Retention, options: WriteOptions): Promise<CommandResult> {
     const { clock, hasSeveralShards } = this.#config;
-    const { deadlineMs } = write.options;
-    if (write.command.kind === "retention") {
-      // The shards change one by one, so an unavailable one must fail the request before any has changed.
-      if (hasSeveralShards?.()) await this.#reader.catalog({ deadlineMs });
-      return await this.#submit(write);
-    }
-    // Stage 3 has made it a cross-shard declaration, which is committed even if the wait for the other shards fails.
-    const result = await this.#submit(write);
-    const settledMs = Math.min(deadlineMs, clock.monotonicMs() + ruleSettledMsMax);
+    if (!hasSeveralShards?.()) return await this.#submit({ command, options });
+    const { prefix, rule } = command;
+    const declaration = { action: "set_retention", prefix, rule } as const;
+    const result = await this.#submit({ command: { kind: "declare", declaration }, options });
+    // Reading the catalog waits for each shard. The rule is committed even if that fails.
+    const settledMs = Math.min(options.deadlineMs, clock.monotonicMs() + ruleSettledMsMax);
     await this.#reader.catalog({ deadlineMs: settledMs }).catch(ignore(ShardError));
     return result;
   }
@@ -265,7 +237,7 @@ export class CommandWriter {
   /** Returns the node, token, label and role that are stored with the values of a write. */
   #writerOf({ command, options: { writer = "", label, roles } }: Write): string {
     const names = this.#writers.of(writer, label);
-    const role = roles && sharedRolesOf(command, roles).at(0);
+    const role = roles && sharedRoleOf(command, roles);
     return role === undefined ? names : writerWithRole(names, role);
   }
 
@@ -298,8 +270,4 @@ export class CommandWriter {
 /** Returns whether a command declares links, which keys with leases can prevent. */
 function isLinking(command: Command): boolean {
   return command.kind === "declare" && command.declaration.action === "set_links";
-}
-
-function throwShardError(error: unknown): never {
-  throw toShardError(error);
 }

@@ -15,7 +15,6 @@ import {
   withoutCounters,
   writeCountersOf,
 } from "../../../../sharding/shard/model/value.ts";
-import { featureOf } from "../../../../sharding/shard/writes/command_features.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
 import { buildEntry, transaction } from "../../../support/sharding/entry_building.ts";
@@ -87,7 +86,6 @@ Deno.test("A delayed removal leaves a lease alone that was granted again", () =>
     onLease({ action: "end", lease }),
     { op: "lease", action: "release", key: "k", lease },
   ];
-  for (const mutations of [[grant], removal]) equal(featureOf(transaction({ mutations })), "etcd");
   equal(run(...removal).outcome, "committed");
   equal(run(grant).outcome, "committed");
   run(onLease({ action: "attach", lease, keys: ["k"] }), {

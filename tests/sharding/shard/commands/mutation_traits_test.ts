@@ -1,16 +1,13 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { freesRoom } from "../../../../sharding/shard/commands/command.ts";
 import {
   decodeMutation,
   encodeMutation,
   encodeWithRole,
-  featureFor,
   isComputed,
 } from "../../../../sharding/shard/commands/mutation.ts";
 import {
   lifetimeAfter,
-  mutationFeatures,
   payloadSizeOf,
 } from "../../../../sharding/shard/commands/mutation_traits.ts";
 import type { Mutation, MutationOp } from "../../../../sharding/shard/commands/mutation_types.ts";
@@ -81,19 +78,6 @@ Deno.test("only a computed value with another role than its command changes the 
       equal(decodeMutation(new ByteReader(out.copy())).role, hasRole ? "job" : undefined);
     }
   }
-});
-
-Deno.test("featureFor() returns the newest feature, and none only for the first six mutations", () => {
-  const versions = mutationFeatures.map((feature) => protocolSince[feature]);
-  deepEqual(versions, versions.toSorted((left, right) => left - right));
-  deepEqual(
-    opsWhere((one) => featureFor([one]) === undefined),
-    ["set", "delete", "append", "add", "min", "max"],
-  );
-  equal(featureFor([{ op: "set" }, { op: "touch" }]), "extendedMutations");
-  equal(featureFor([{ op: "touch" }, { op: "lease" }]), "leases");
-  equal(featureFor([{ op: "merge" }, { op: "lease" }, { op: "touch" }]), "patches");
-  equal(featureFor([{ op: "merge_upsert" }, { op: "merge" }]), "upserts");
 });
 
 Deno.test("only deletions run on a full disk or over a quota", () => {

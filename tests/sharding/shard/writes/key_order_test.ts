@@ -8,7 +8,6 @@ import { Proposer } from "../../../../sharding/shard/replica/proposer.ts";
 import { ReadAhead } from "../../../../sharding/shard/replica/read_ahead.ts";
 import { RecoveryGuard } from "../../../../sharding/shard/replica/recovery_guard.ts";
 import { GroupCalls } from "../../../../sharding/shard/rpc/group_calls.ts";
-import { Compatibility } from "../../../../sharding/shard/writes/compatibility.ts";
 import { CommandWriter } from "../../../../sharding/shard/writes/writer.ts";
 import { type SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
 import { isSweep } from "../../../support/share.ts";
@@ -26,7 +25,6 @@ const shapes: readonly SiteOptions[] = [
 
 const stages: readonly (readonly [{ name: string; prototype: object }, string])[] = [
   [CommandWriter, "run"],
-  [Compatibility, "enable"],
   [NodeServingGate, "run"],
   [MergedLeader, "run"],
   [Leader, "run"],
