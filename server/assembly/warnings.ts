@@ -10,16 +10,12 @@ import type { Node } from "../node/lifecycle.ts";
 import { archiveKeyIdOf } from "../node/mod.ts";
 import type { AssembleOptions } from "./options.ts";
 
-/** Warns of settings that were adjusted or are deprecated. */
+/** Warns of settings that were adjusted. */
 export function warnOfSettings({ settings }: ServerConfig, logger: Logger): void {
-  for (const { field: { name: setting, deprecation: reason }, source, notice } of settings) {
+  for (const { field: { name: setting }, source, notice } of settings) {
     if (notice !== undefined) {
       logger.log("warn", "setting_adjusted", { setting, source, reason: notice });
     }
-    if (reason === undefined || source === "default") continue;
-    // Client commands in the same environment still use this variable.
-    if (source === "environment ANKYLO_TLS_CA") continue;
-    logger.log("warn", "setting_deprecated", { setting, source, reason });
   }
 }
 

@@ -37,8 +37,11 @@ export async function runCli(args: readonly string[], io: CliIo): Promise<number
   } catch (error) {
     const { code, message, exitCode } = failureOf(error);
     const meant = meantVerbs.get(args[0]);
+    const removal = code === "invalid_usage"
+      ? (await import("./removed_names.ts")).removalAdvice(args[0], message)
+      : undefined;
     const text = meant === undefined
-      ? withAdvice(code, withAddressAdvice(args[0], message))
+      ? removal ?? withAdvice(code, withAddressAdvice(args[0], message))
       : `unknown command '${args[0]}' (Did you mean ${meant}?)`;
     if (message !== "") io.writeError(`ankylo: ${code}: ${text}\n`);
     return exitCode;

@@ -8,8 +8,9 @@
  * 3. Fields that belong together are checked together: without tokens and a cluster secret, a node listens
  *    on loopback only.
  *
- * Unknown names in the environment are ignored: Kubernetes sets `ANKYLO_PORT` and others for a service
- * called `ankylo`, and listing the environment would need a wider permission.
+ * A removed setting is an error in every source (`removed_settings.ts`). Other unknown names in the
+ * environment are ignored: Kubernetes sets `ANKYLO_PORT` and others for a service called `ankylo`, and
+ * listing the environment would need a wider permission.
  *
  * @module
  */
@@ -20,9 +21,10 @@ import { durationHint, durationText, parseDurationMs } from "../wire/durations.t
 import { archiveUrls } from "./archive_url.ts";
 import { cpuSlowdown } from "./cgroup_cpu.ts";
 import { correctionOf } from "./corrections.ts";
-import { type ConfigField, type ConfigValue, environmentNameOf, flagOf, namesOf } from "./field.ts";
+import { type ConfigField, type ConfigValue, environmentNameOf, flagOf } from "./field.ts";
 import { configFields, etcdHistoryBytesDefault, etcdValueSizeBytesDefault } from "./fields.ts";
 import { memorySettings } from "./memory_settings.ts";
+import { refuseRemovedVariables, removalText, removedSettings } from "./removed_settings.ts";
 import {
   isSetting,
   type NumberSettingName,
@@ -125,8 +127,7 @@ export class ServerConfig {
   }
 
   #setting(name: string): Setting {
-    const setting = this.#settings.get(name) ??
-      this.settings.find(({ field }) => field.formerName === name);
+    const setting = this.#settings.get(name);
     if (setting === undefined) throw new TypeError(`Unknown setting ${name}`);
     return setting;
   }
@@ -142,6 +143,7 @@ export function readConfig(sources: ConfigSources): ServerConfig {
   const file = sources.file === undefined ? {} : parseConfigFile(sources.file);
   refuseUnknown(flags, () => "flags");
   refuseUnknown(file, () => `file ${sources.file?.path}`);
+  if (sources.environment !== undefined) refuseRemovedVariables(sources.environment);
   const settings = new Map<string, Setting>();
   for (const field of configFields) settings.set(field.name, readField(field, sources, file));
   const isOpen = secretNames.every((name) => settings.get(name)?.value === undefined);
@@ -254,7 +256,8 @@ export function parseConfigFile(
 /** Returns `dataDir` for `data-dir` or `DATA_DIR`. An unknown name is unchanged. */
 function settingName(given: string): string {
   const letters = given.replaceAll(/[-_]/g, "").toLowerCase();
-  return configFields.flatMap(namesOf).find((name) => name.toLowerCase() === letters) ?? given;
+  const names = [...configFields, ...removedSettings].map(({ name }) => name);
+  return names.find((name) => name.toLowerCase() === letters) ?? given;
 }
 
 function jsonHint(text: string): string {
@@ -274,11 +277,12 @@ function jsonHint(text: string): string {
 
 function refuseUnknown(given: Readonly<Record<string, unknown>>, source: () => string): void {
   for (const name of Object.keys(given)) {
-    if (configFields.some((field) => namesOf(field).includes(name))) continue;
-    throw new ConfigError(
-      "invalid_config",
-      `Unknown setting ${JSON.stringify(name)} (${source()})`,
-    );
+    if (configFields.some((field) => field.name === name)) continue;
+    const removed = removedSettings.find((setting) => setting.name === name);
+    const found = removed === undefined
+      ? `Unknown setting ${JSON.stringify(name)}`
+      : removalText(removed);
+    throw new ConfigError("invalid_config", `${found} (${source()})`);
   }
 }
 
@@ -289,14 +293,14 @@ function readField(
 ): Setting {
   const found = findField(field, sources, file);
   if (found === undefined) return { field, value: field.default, source: "default" };
-  const { name, raw, source } = found;
+  const { raw, source } = found;
   const value = isSetting(field, "advertise", "etcdAdvertise") && typeof raw === "string"
     ? parseValue(field, serverUrl(raw, hasTls(sources, file) ? "https" : "http", usualPort(field)))
     : parseValue(field, raw);
   if (value === undefined) {
     throw new ConfigError(
       "invalid_config",
-      `Cannot use ${name}=${shownValue(field, raw)} (${source}): expected ${describe(field)}${
+      `Cannot use ${field.name}=${shownValue(field, raw)} (${source}): expected ${describe(field)}${
         hintOf(field, typeof raw === "object" ? "" : String(raw))
       }`,
     );
@@ -336,50 +340,24 @@ function hintOf(field: ConfigField, text: string): string {
 
 /** A secret that failed to reach its variable must not start a node without authentication or encryption. */
 function isProtective(field: ConfigField): boolean {
-  return field.deprecation === undefined && (field.isSecret === true || field.shape === "FILE");
+  return field.isSecret === true || field.shape === "FILE";
 }
 
-/** A value as it was given, under the name of its field or the former one. */
-interface Found {
-  readonly name: string;
-  readonly raw: unknown;
-  readonly source: string;
-}
-
-/** Returns the value of the nearest source. @throws {ConfigError} if that has different values under both names. */
+/** Returns the value of the nearest source, as it was given. */
 function findField(
   field: ConfigField,
   sources: ConfigSources,
   file: Readonly<Record<string, unknown>>,
-): Found | undefined {
-  const fromFlags = (name: string): Found[] => {
-    const raw = sources.flags?.[name];
-    return raw === undefined ? [] : [{ name, raw, source: `flag ${flagOf({ name })}` }];
-  };
-  const fromEnvironment = (name: string): Found[] => {
-    const variable = environmentNameOf({ name });
-    const raw = sources.environment?.(variable);
-    const isUnset = raw === undefined || (raw === "" && !isProtective(field));
-    return isUnset ? [] : [{ name, raw, source: `environment ${variable}` }];
-  };
-  const fromFile = (name: string): Found[] =>
-    Object.hasOwn(file, name)
-      ? [{ name, raw: file[name], source: `file ${sources.file?.path}` }]
-      : [];
-  for (const from of [fromFlags, fromEnvironment, fromFile]) {
-    const [found, former] = namesOf(field).flatMap(from);
-    if (former !== undefined && parseValue(field, found.raw) !== parseValue(field, former.raw)) {
-      const shown = ({ name, raw, source }: Found): string =>
-        `${name}=${shownValue(field, raw)} (${source})`;
-      throw new ConfigError(
-        "invalid_config",
-        `Cannot use both ${shown(found)} and ${shown(former)}: ${former.name} is the former name ` +
-          `of ${found.name}, so remove it`,
-      );
-    }
-    if (found !== undefined) return found;
+): { readonly raw: unknown; readonly source: string } | undefined {
+  const flag = sources.flags?.[field.name];
+  if (flag !== undefined) return { raw: flag, source: `flag ${flagOf(field)}` };
+  const variable = environmentNameOf(field);
+  const text = sources.environment?.(variable);
+  if (text !== undefined && (text !== "" || isProtective(field))) {
+    return { raw: text, source: `environment ${variable}` };
   }
-  return undefined;
+  if (!Object.hasOwn(file, field.name)) return undefined;
+  return { raw: file[field.name], source: `file ${sources.file?.path}` };
 }
 
 function shownValue(field: ConfigField, raw: unknown): string {

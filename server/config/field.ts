@@ -27,19 +27,10 @@ export interface ConfigField {
   readonly pattern?: RegExp;
   /** The allowed text in words, and a valid value. */
   readonly format?: { readonly rule: string; readonly example: string };
-  /** The name in earlier releases. It still works as a flag, an environment variable and a key of the file. */
-  readonly formerName?: string;
   /** Set if there may be several values. Between them stand commas. */
   readonly isList?: true;
-  /** Set if the field is accepted and has no effect: the notice that a node logs. */
-  readonly deprecation?: string;
   /** Set if the value must never be printed. */
   readonly isSecret?: boolean;
-}
-
-/** Returns the name of a field, followed by its former name if it has one. */
-export function namesOf({ name, formerName }: ConfigField): readonly string[] {
-  return formerName === undefined ? [name] : [name, formerName];
 }
 
 /** Returns the flag of a field: `--data-dir` for `dataDir`. */

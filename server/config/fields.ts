@@ -442,7 +442,6 @@ const linkFields = [
   },
   {
     name: "linkRetention",
-    formerName: "linkAway",
     kind: "duration",
     description: "how long changes and deletions are retained for an unreachable linked cluster",
     default: linkLimitsDefault.awayMs,
@@ -791,7 +790,6 @@ const scalingFields = [
   },
   {
     name: "httpWorkers",
-    formerName: "fronts",
     kind: "text",
     shape: "N|auto",
     description: "number of HTTP worker threads, 0 to 64; auto uses spare cores, up to four per " +
@@ -840,24 +838,6 @@ const loggingFields = [
   },
 ] as const satisfies FieldGroup;
 
-const deprecatedFields = [
-  {
-    name: "tlsCa",
-    kind: "text",
-    shape: "FILE",
-    description: "deprecated and ignored: nodes no longer call each other's API",
-    deprecation: "nodes forward requests over their peer connections; see --peer-tls-ca",
-  },
-  {
-    name: "tlsClientCa",
-    kind: "text",
-    shape: "FILE",
-    description: "deprecated and ignored: client certificates are not verified",
-    deprecation:
-      "client certificates are NOT verified; use access tokens, or a proxy that verifies them",
-  },
-] as const satisfies FieldGroup;
-
 const declaredGroups = {
   "Node": identityFields,
   "Cluster": clusterFields,
@@ -871,7 +851,6 @@ const declaredGroups = {
   "Storage engine": storageFields,
   "Limits and timeouts": limitFields,
   "Logging and diagnostics": loggingFields,
-  "Deprecated": deprecatedFields,
 } as const;
 
 /** The union of all fields as they are declared, with literal names, kinds and choices. */

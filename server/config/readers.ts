@@ -124,9 +124,9 @@ export const startupSettings = {
   "threads/front_count.ts": ["httpWorkers"],
 } as const satisfies Record<string, readonly SettingName[]>;
 
-/** The names of the fields that are neither deprecated nor in one of the tables. */
+/** The names of the fields that are in neither table. */
 export type Unread<Field extends { readonly name: string }> = Exclude<
-  Exclude<Field, { deprecation: string }>["name"],
+  Field["name"],
   | typeof apiSettings[keyof typeof apiSettings]
   | typeof startupSettings[keyof typeof startupSettings][number]
 >;

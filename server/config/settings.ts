@@ -33,8 +33,7 @@ export type SettingValue<Name extends SettingName> = Name extends NumberSettingN
  * checked at run time, because embedding programs may compute names.
  */
 export type SettingArgument<Given extends string, Allowed extends SettingName = SettingName> =
-  string extends Given ? Given
-    : Allowed | Extract<DeclaredField, { name: Allowed; formerName: string }>["formerName"];
+  string extends Given ? Given : Allowed;
 
 /** Returns the default of a setting that has a fixed one. */
 export function settingDefault<Name extends NameOf<{ default: unknown }>>(

@@ -10,7 +10,7 @@
  * @module
  */
 import { durationBoundsMs, type DurationStatistics, isRecord } from "../../storage/env/mod.ts";
-import { formerLabels, metricCatalog, metricLabels } from "./metric_catalog.ts";
+import { metricCatalog, metricLabels } from "./metric_catalog.ts";
 
 /** Media type of the text. */
 export const metricsContentType = "text/plain; version=0.0.4; charset=utf-8";
@@ -51,12 +51,11 @@ export function metricsText(
 
   function visit(node: object, { path, labels, depth }: Place): void {
     const labelName = metricLabels[path]?.[labels.length];
-    const labelNames = [formerLabels[path], labelName];
     for (const [name, value] of Object.entries(node)) {
       if (families.size >= familyCountMax) return;
       const place = labelName === undefined
         ? { path: joinedPath(path, name), labels, depth: depth + 1 }
-        : { path, labels: [...labels, labelText(labelNames, name)], depth: depth + 1 };
+        : { path, labels: [...labels, labelText(labelName, name)], depth: depth + 1 };
       if (typeof value === "boolean") add(place.path, place.labels, Number(value));
       else if (Number.isFinite(value)) {
         const [flatName, converted] = inSeconds(place.path, value);
@@ -74,10 +73,9 @@ export function metricsText(
   return [...families.values()].join("");
 }
 
-function labelText(names: readonly (string | undefined)[], value: string): string {
+function labelText(name: string, value: string): string {
   // JSON escapes quotes, backslashes and line breaks as the format asks for.
-  return names.flatMap((name) => name === undefined ? [] : `${name}=${JSON.stringify(value)}`)
-    .join();
+  return `${name}=${JSON.stringify(value)}`;
 }
 
 function samplesText(

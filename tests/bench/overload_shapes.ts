@@ -102,9 +102,9 @@ function request() return pool[math.random(#pool)] end`,
   { name: "64 kB transactions via a follower", ...large, shardCount: 1, via: "follower" },
   { name: "64 kB transactions via a router", script: large.script, shardCount: 4, via: "router" },
   {
-    name: "64 kB transactions, --fronts 2",
+    name: "64 kB transactions, --http-workers 2",
     script: large.script,
     shardCount: 4,
-    flags: ["--fronts", "2"],
+    flags: ["--http-workers", "2"],
   },
 ];

@@ -59,7 +59,7 @@ export class Features {
           dataDirectory: `${directory}/${name}`,
           token: this.rootToken,
         },
-        arguments: [...this.arguments, "--fronts", "0", ...more],
+        arguments: [...this.arguments, "--http-workers", "0", ...more],
       });
     };
     this.peer = single("west");

@@ -128,7 +128,7 @@ Deno.test(
       await until("the writes", () => Promise.resolve(count >= endCount), { pollMs: 7 });
       await node.kill();
       await writing;
-      await start(node, ["--fronts", writeCount === 5 ? "2" : "0"]);
+      await start(node, ["--http-workers", writeCount === 5 ? "2" : "0"]);
       const found = Number(await valueOfAll(node));
       ok(found === count || found === count + 1, `${found} after ${count}`);
     }

@@ -36,7 +36,7 @@ const program = new Command("deno task chaos")
   .option("--shards <n>", "shards", wholeNumber(1, 1_024), 1)
   .option("--replicas <n>", "nodes that hold each of several shards", wholeNumber(3, 9), 3)
   .option("--data-threads <n>", "data threads of each node", wholeNumber(2, 8))
-  .option("--fronts <n>", "fronts of each node", wholeNumber(0, 64), 0)
+  .option("--http-workers <n>", "HTTP workers of each node", wholeNumber(0, 64), 0)
   .option("--clients <n>", "clients", wholeNumber(1), 12)
   .option("--pause <ms>", "pause of a client between two steps", wholeNumber(0), 0)
   .addOption(
@@ -48,7 +48,7 @@ const program = new Command("deno task chaos")
       "--all-features",
       "with encryption, tokens, indexes, partitions, queues, TTLs, a link and a standby",
     )
-      .implies({ nodes: 3, shards: 3, dataThreads: 2, fronts: 2, pause: 20 })
+      .implies({ nodes: 3, shards: 3, dataThreads: 2, httpWorkers: 2, pause: 20 })
       .conflicts(["network", "archive"]),
   )
   .addOption(
@@ -89,7 +89,7 @@ async function main(): Promise<number> {
       nodeCount: options.nodes ?? (seed % 3 === 0 ? 5 : 3),
       shardCount: options.shards,
       threadCount: options.dataThreads,
-      frontCount: options.fronts,
+      frontCount: options.httpWorkers,
       replicaCount: options.replicas,
       directory: Deno.makeTempDirSync({ dir: temporary, prefix: "chaos_" }),
       clientCount: options.clients,

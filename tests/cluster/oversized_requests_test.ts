@@ -17,7 +17,9 @@ Deno.test({
       nodeCount: 1,
       isDirect: true,
       argumentsOf: (index) =>
-        index === 0 ? ["--memory-limit", "400MiB", "--fronts", "1"] : ["--memory-limit", "400MiB"],
+        index === 0
+          ? ["--memory-limit", "400MiB", "--http-workers", "1"]
+          : ["--memory-limit", "400MiB"],
     });
     try {
       const [node] = cluster.nodes;

@@ -10,7 +10,7 @@
 import { ok } from "node:assert/strict";
 import type { Command } from "commander";
 import manifest from "../../deno.json" with { type: "json" };
-import { environmentNameOf, namesOf } from "../../server/config/field.ts";
+import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { problemKinds } from "../../server/wire/errors.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
@@ -52,7 +52,7 @@ export async function currentSurface(): Promise<Set<string>> {
     ...await Array.fromAsync(exportEntries()),
     ...commandEntries(program, "ankylo"),
     ...configFields.flatMap((field) => [
-      ...namesOf(field).map((name) => `setting ${name} ${environmentNameOf({ name })}`),
+      `setting ${field.name} ${environmentNameOf(field)}`,
       ...(field.choices ?? []).map((choice) => `setting ${field.name}=${choice}`),
     ]),
     ...await Array.fromAsync(httpEntries()),

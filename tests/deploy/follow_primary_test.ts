@@ -42,7 +42,7 @@ Deno.test("the CLI, etcdctl and HAProxy follow the primary, with HTTP workers", 
       ...smallNode,
       ...addresses,
       dataDir: `${folder}/${at}`,
-      fronts: "2",
+      httpWorkers: "2",
       logLevel: "error",
       ...more,
     };

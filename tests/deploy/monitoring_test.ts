@@ -60,7 +60,7 @@ Deno.test("Every query for failed requests leaves out exactly the probes and scr
 Deno.test("No metric depends on a label that Prometheus attaches", () => {
   deepEqual(Object.values(metricLabels).flat().filter((name) => /^(job|instance)$/.test(name)), []);
   const text = metricsText({ archive: { t: { jobs: { full: { successCount: 1 } } } } });
-  match(text, /^ankylo_archive_job_successes_total\{target="t",job="full",kind="full"\} 1$/m);
+  match(text, /^ankylo_archive_job_successes_total\{target="t",kind="full"\} 1$/m);
 });
 
 Deno.test("The manual lists every problem in order, with alerts that exist", () => {

@@ -84,8 +84,7 @@ export const metricSections: readonly MetricSection[] = [
     paths: /^archive_/,
     note:
       "Only the archiver node reports these, so aggregate over all nodes. `target` is the archive URL. " +
-      "Select a kind of job by `kind`. `job` has the same value, but Prometheus stores it as " +
-      "`exported_job` unless `honor_labels` is set.",
+      "Select a kind of job by `kind`.",
   },
   {
     title: "Links",

@@ -9,11 +9,7 @@ import { formatBounds, formatValue } from "../../server/config/config.ts";
 import { type ConfigField, environmentNameOf, flagOf } from "../../server/config/field.ts";
 import { configFields, configGroups } from "../../server/config/fields.ts";
 import { eventKinds } from "../../server/telemetry/event_kinds.ts";
-import {
-  formerLabels,
-  metricCatalog,
-  metricLabels,
-} from "../../server/telemetry/metric_catalog.ts";
+import { metricCatalog, metricLabels } from "../../server/telemetry/metric_catalog.ts";
 import { type ProblemKind, problemKinds } from "../../server/wire/errors.ts";
 import { metricSections } from "./metric_sections.ts";
 import { program } from "../server/cli/loaded_program.ts";
@@ -127,17 +123,11 @@ function settingRow(field: ConfigField): string[] {
   const values = field.kind === "text" && field.format === undefined
     ? code(field.shape)
     : prose(formatBounds(field));
-  const name = field.formerName;
-  const former = name === undefined
-    ? ""
-    : `. The former names ${
-      [flagOf({ name }), environmentNameOf({ name }), name].map(code).join(", ")
-    } still work`;
   return [
     [flagOf(field), environmentNameOf(field), field.name].map(code).join("<br>"),
     field.default === undefined ? "" : code(formatValue(field, field.default)),
     field.isList ? `${values}; repeatable` : values,
-    prose(field.description) + former,
+    prose(field.description),
   ];
 }
 
@@ -204,8 +194,7 @@ function metricRow(path: string): string[] {
   const [parent] = Object.keys(metricLabels).filter((one) => `${path}_`.startsWith(`${one}_`)).sort(
     (left, right) => right.length - left.length,
   );
-  const labels = (labelExceptions[path] ?? metricLabels[parent] ?? [])
-    .toSpliced(-1, 0, ...parent in formerLabels ? [formerLabels[parent]] : []);
+  const labels = labelExceptions[path] ?? metricLabels[parent] ?? [];
   return [
     code(`ankylo_${name}${kind === "counter" ? "_total" : ""}`),
     kind,

@@ -162,7 +162,7 @@ async function main(): Promise<boolean> {
 }
 
 stopChildrenOnSignal();
-Deno.env.delete("ANKYLO_FRONTS");
+Deno.env.delete("ANKYLO_HTTP_WORKERS");
 const succeeded = await main();
 print(`\n${summary.join("\n")}`);
 Deno.exit(succeeded ? 0 : 1);

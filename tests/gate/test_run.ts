@@ -46,7 +46,7 @@ export async function runTestFiles(
     onLine: printIfFailed,
     env: {
       ANKYLO_TEST_FILES: JSON.stringify(paths),
-      ANKYLO_FRONTS: Deno.env.get("ANKYLO_FRONTS") ?? "0",
+      ANKYLO_HTTP_WORKERS: Deno.env.get("ANKYLO_HTTP_WORKERS") ?? "0",
     },
   });
   if (run.succeeded || run.replays.length > 0) return run;

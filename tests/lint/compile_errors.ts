@@ -26,7 +26,7 @@ import { withQuery } from "../../server/cli/support/key_argument.ts";
 import type { JobRequest } from "../../server/cli/support/job_follower.ts";
 
 export type Settings = [
-  None<Unread<{ name: "cursorsMax" | "retention" } | { name: "old"; deprecation: "ignored" }>>,
+  None<Unread<{ name: "cursorsMax" | "retention" }>>,
   // @ts-expect-error: Nothing reads the setting.
   None<Unread<{ name: "unread" }>>,
 ];

@@ -164,7 +164,7 @@ async function runTestsOf(
     settings: { tier, seed: defaultSeed, caseNumber: recorded?.caseNumber ?? 0 },
     filter: recorded ? `/^${RegExp.escape(recorded.test)}$/` : bug.filter,
     cwd: root,
-    env: { ANKYLO_FRONTS: "0" },
+    env: { ANKYLO_HTTP_WORKERS: "0" },
     signal,
   });
   return { ...run, isTimedOut: signal?.aborted ?? false };

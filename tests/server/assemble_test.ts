@@ -228,7 +228,7 @@ Deno.test("nodeOptions() has the defaults of the rooms, which their benchmarks m
   ) deepEqual({ ...defaults, ...given }, defaults);
 });
 
-Deno.test("assemble() warns of deprecated settings, and of those that contradict the folder", async () => {
+Deno.test("assemble() warns of settings that contradict the folder", async () => {
   await withFolder(async (folder) => {
     const warningsOf = async (given: object) => {
       const warnings: string[] = [];
@@ -246,10 +246,6 @@ Deno.test("assemble() warns of deprecated settings, and of those that contradict
       return warnings;
     };
     deepEqual(await warningsOf({ replicas: 5, role: "data" }), []);
-    deepEqual(await warningsOf({ tlsCa: "ca.pem", tlsClientCa: "ca.pem" }), [
-      "setting_deprecated tlsCa",
-      "setting_deprecated tlsClientCa",
-    ]);
     deepEqual(await warningsOf({ replicas: 3, follow: `file://${folder}/archive` }), [
       "setting_ignored replicas",
       "setting_ignored follow",

@@ -325,7 +325,7 @@ const withWorkers = { ignore: !isLongRun || Deno.build.os !== "linux" };
 async function unstarted(fronts = "1") {
   const dataDir = await Deno.makeTempDir();
   const addresses = { listen: "127.0.0.1:0", peerListen: "127.0.0.1:0" };
-  const flags = { dataDir, ...addresses, logLevel: "error", fronts };
+  const flags = { dataDir, ...addresses, logLevel: "error", httpWorkers: fronts };
   const server = createServer({ config: readConfig({ flags }) });
   const end = () => server.stop().finally(() => Deno.remove(dataDir, { recursive: true }));
   return { server, [Symbol.asyncDispose]: end };

@@ -23,7 +23,7 @@ const chaosRuns: readonly string[] = [
   "--shards 1",
   "--shards 4",
   "--shards 4 --data-threads 2",
-  "--shards 4 --nodes 5 --fronts 1",
+  "--shards 4 --nodes 5 --http-workers 1",
   "--all-features",
 ];
 

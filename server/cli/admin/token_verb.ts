@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { type Command, Option } from "commander";
+import type { Command } from "commander";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { keyBytes, prefixShown } from "../support/key_argument.ts";
@@ -96,8 +96,6 @@ export function defineToken(command: Command, io: CliIo): void {
   verb("revoke", "revoke a token and close its open streams", "token revoke shop --cascade")
     .argument("<token-name>", "name or id of the token")
     .option("--cascade", "also revoke the tokens that it created, recursively")
-    // The former name.
-    .addOption(new Option("--made").hideHelp().implies({ cascade: true }))
     .action(async (named: string, options: ServerVerbOptions & { readonly cascade?: boolean }) => {
       const client = clientOf(io, options);
       const query = options.cascade === true ? "?made=true" : "";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Command, Option } from "commander";
+import type { Command } from "commander";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { readQuery } from "../../wire/fields.ts";
 import { parseTime, parseVersionstamp, timeText } from "../../wire/times.ts";
@@ -122,8 +122,6 @@ function addUpkeep(command: Command, io: CliIo): void {
       "--drop-timeline <name>",
       "delete this entire timeline instead, or the kept backup TIMELINE/kept/NAME, as named by `backup list`",
     )
-    // The former name.
-    .addOption(new Option("--drop-past <name>").hideHelp())
     .option("--dry-run", "show what would be deleted, without deleting it")
     .option("-y, --yes", "do not ask before deleting backups that the backup policy keeps");
   withExamples(withArchive(expire), [
@@ -132,13 +130,7 @@ function addUpkeep(command: Command, io: CliIo): void {
     "backup expire --drop-timeline 20261217T030000-3f2a91c4/kept/year-2026",
   ]);
   expire.action(async (options: ArchiveOptions & ExpireOptions) => {
-    const { keep, keepFull, dropPast, dropTimeline = dropPast } = options;
-    if (dropPast !== undefined && dropPast !== dropTimeline) {
-      throw usageError(
-        "--drop-timeline and --drop-past name different timelines: --drop-past is the former " +
-          "name of --drop-timeline, so remove it",
-      );
-    }
+    const { keep, keepFull, dropTimeline } = options;
     const given = {
       keep,
       keep_full: keepFull === undefined ? undefined : String(keepFull),
@@ -178,7 +170,6 @@ interface ExpireOptions {
   readonly keep?: string;
   readonly keepFull?: number;
   readonly dropTimeline?: string;
-  readonly dropPast?: string;
   readonly dryRun?: boolean;
   readonly yes?: boolean;
 }

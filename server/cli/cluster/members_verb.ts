@@ -217,7 +217,7 @@ export function defineRemove(remove: Command, io: CliIo): void {
 export function definePromote(promote: Command, io: CliIo): void {
   promote
     .argument("<member>", "name of the member");
-  withServer(promote, [`${promote.name()} node4`]);
+  withServer(promote, ["promote-learner node4"]);
   promote.action((name: string, options: ServerVerbOptions) =>
     run(io, options, { verb: "promote", body: { name } })
   );
@@ -306,7 +306,7 @@ export function defineTransfer(transfer: Command, io: CliIo): void {
 export function defineFailover(failover: Command, io: CliIo): void {
   failover
     .requiredOption("--to <member>", "new leader");
-  withServer(failover, [`${failover.name()} --to node2`]);
+  withServer(failover, ["force-election --to node2"]);
   failover.action((options: ServerVerbOptions & { to: string }) =>
     run(io, options, {
       verb: "failover",

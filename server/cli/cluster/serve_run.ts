@@ -15,7 +15,7 @@
 import { type Clock, SystemClock, trimAllocator } from "../../../storage/env/mod.ts";
 import { memoryPlan } from "../../config/memory_plan.ts";
 import { ConfigError, formatValue, type ServerConfig } from "../../config/config.ts";
-import { type ConfigField, namesOf } from "../../config/field.ts";
+import type { ConfigField } from "../../config/field.ts";
 import { configFields } from "../../config/fields.ts";
 import { memoryLimitOf, tuneAllocator } from "../../config/memory_settings.ts";
 import { lowerHelperPriority } from "../../config/thread_priority.ts";
@@ -74,7 +74,7 @@ export async function runServe(io: CliIo, options: Record<string, unknown>): Pro
  */
 export function readServeConfig(options: Readonly<Record<string, unknown>>, io: CliIo) {
   const flags: Record<string, unknown> = {};
-  for (const name of configFields.flatMap(namesOf)) {
+  for (const { name } of configFields) {
     if (options[name] !== undefined) flags[name] = options[name];
   }
   const path = configPathOf(options, io);

@@ -22,11 +22,7 @@ export function defineServe(command: Command, io: CliIo): void {
   );
   withOutput(command);
   for (const [heading, fields] of Object.entries(configGroups)) {
-    for (const field of fields) {
-      command.addOption(optionOf(field).helpGroup(`${heading}:`));
-      if (field.formerName === undefined) continue;
-      command.addOption(optionOf({ ...field, name: field.formerName }).hideHelp());
-    }
+    for (const field of fields) command.addOption(optionOf(field).helpGroup(`${heading}:`));
   }
   withExamples(command, [
     "serve",

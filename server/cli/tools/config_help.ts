@@ -23,13 +23,10 @@ function settingHelp(field: ConfigField): string {
   const values = field.kind === "text" && field.format === undefined
     ? field.shape
     : formatBounds(field);
-  const former = field.formerName === undefined
-    ? ""
-    : `\nformerly ${flagOf({ name: field.formerName })}, which still works`;
   const byDefault = field.default === undefined
     ? ""
     : `default: ${formatValue(field, field.default)}; `;
-  const text = `${field.description}\n${byDefault}values: ${values}${former}`;
+  const text = `${field.description}\n${byDefault}values: ${values}`;
   const body = new Help().boxWrap(text, helpWidth - indent.length).replaceAll(/^/gm, indent);
   return `  ${flagOf(field)}, ${environmentNameOf(field)}, ${field.name}\n${body}\n`;
 }

@@ -241,15 +241,11 @@ async function readMetrics(
     encryptionBytes: encryption.bytesByKeyId,
     role: server.counts.role,
     http: server.statistics(),
-    memoryPool: {
-      ...Object.fromEntries(
-        Object.entries(server.memory).map((
-          [name, pool],
-        ) => [name, { bytes: pool.usedBytes, bytesMax: pool.capacityBytes }]),
-      ),
-      // These reads count towards `work`. Their series remain for the programs that select them.
-      etcd_reads: { bytes: 0, bytesMax: server.memory.work.capacityBytes },
-    },
+    memoryPool: Object.fromEntries(
+      Object.entries(server.memory).map((
+        [name, pool],
+      ) => [name, { bytes: pool.usedBytes, bytesMax: pool.capacityBytes }]),
+    ),
     admission: server.admissionStatus(),
     audit: server.audit.counts,
     ...server.quotas.statistics(),

@@ -37,7 +37,7 @@ function runBatch({ folder }: Tree, batch: Batch): Promise<TestRun> {
   const flags = ["--lock=deno.lock", "--frozen", "-A", "--no-check", "--no-prompt"];
   return runTests(["test", ...flags, `${currentTests}/compat/old_tests/batch.ts`], {
     cwd: folder,
-    env: { ANKYLO_TEST_BATCH: JSON.stringify(batch), ANKYLO_FRONTS: "0" },
+    env: { ANKYLO_TEST_BATCH: JSON.stringify(batch), ANKYLO_HTTP_WORKERS: "0" },
     settings: { tier: "long", seed: defaultSeed, caseNumber: 0 },
     signal: AbortSignal.timeout(batch.only ? 2 * listedTestMsMax : batchMsMax),
   });

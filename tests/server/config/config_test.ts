@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
+import { equal, match, ok, throws } from "node:assert/strict";
 import {
   ConfigError,
   type ConfigSources,
@@ -96,12 +96,6 @@ for (const field of configFields.filter(({ bounds }) => bounds !== undefined)) {
     }
   });
 }
-
-Deno.test("readConfig() accepts the deprecated TLS settings, and an empty ANKYLO_TLS_CA", () => {
-  const environment = (name: string) => name === "ANKYLO_TLS_CA" ? "" : undefined;
-  const config = readConfig({ flags: { tlsClientCa: "ca.pem" }, environment });
-  deepEqual([config.text("tlsClientCa"), config.text("tlsCa")], ["ca.pem", undefined]);
-});
 
 Deno.test("readConfig() refuses a field that nobody knows, by name and file", () => {
   const { message } = refusal({ file: { path: "a.json", text: '{"dataDirr":"x"}' } });

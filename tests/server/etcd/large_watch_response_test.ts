@@ -24,8 +24,8 @@ async function readUntilEnd({ body }: Response): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-for (const flags of [{ fronts: "0" }, { fronts: "1" }] as const) {
-  Deno.test(`watches get the previous values of a large deletion, with ${flags.fronts} HTTP workers`, async () => {
+for (const flags of [{ httpWorkers: "0" }, { httpWorkers: "1" }] as const) {
+  Deno.test(`watches get the previous values of a large deletion, with ${flags.httpWorkers} HTTP workers`, async () => {
     await using nodes = new Nodes();
     const node = await nodes.start({ etcdListen: "127.0.0.1:0", shards: "2", ...flags });
     const etcd = new Gateway(node.etcdUrl, rootToken);

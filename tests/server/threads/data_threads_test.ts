@@ -28,7 +28,7 @@ Deno.test(
       dataDir,
       listen: "127.0.0.1:0",
       logLevel: "error",
-      fronts: "0",
+      httpWorkers: "0",
       dataThreads: 2,
     };
     const server = createServer({ config: readConfig({ flags }), onFatal: fatal.resolve });

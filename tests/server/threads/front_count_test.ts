@@ -10,7 +10,7 @@ const ignore = Deno.build.os !== "linux";
 
 Deno.test("frontCountOf() allows no HTTP workers before Deno 2.9.3", { ignore }, () => {
   const of = (fronts: string, denoVersion: string) =>
-    frontCountOf(readConfig({ flags: { fronts } }), { coreCount: 4, denoVersion });
+    frontCountOf(readConfig({ flags: { httpWorkers: fronts } }), { coreCount: 4, denoVersion });
   for (const version of ["2.8.3", "2.8.10", "2.9.2"]) {
     equal(of("auto", version).count, 0);
     match(of("auto", version).lack ?? "", /Deno 2\.9\.3/);
@@ -30,8 +30,8 @@ Deno.test("an embedded node on an old Deno says why it has no HTTP workers", {
       Object.defineProperty(navigator, "hardwareConcurrency", { value: 4 });
       const { openServer } = await import("${new URL("../../../mod.ts", import.meta.url)}");
       const options = { dataDir: "${folder}/data", listen: "127.0.0.1:0" };
-      await openServer({ ...options, fronts: "2" }).catch(({ code }) => console.log(code));
-      await using db = await openServer({ ...options, fronts: "auto" });`;
+      await openServer({ ...options, httpWorkers: "2" }).catch(({ code }) => console.log(code));
+      await using db = await openServer({ ...options, httpWorkers: "auto" });`;
     const output = await sh(`"${Deno.execPath()}" eval '${locked.join("' '")}' "$PROGRAM" 2>&1`, {
       env: { PROGRAM: program },
     });

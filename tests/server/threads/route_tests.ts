@@ -2,7 +2,7 @@
  * The tests of all routes in one isolate, or the files named after `--`. `front_test.ts` runs them with fronts:
  *
  * ```
- * ANKYLO_FRONTS=3 deno test -A tests/server/threads/route_tests.ts
+ * ANKYLO_HTTP_WORKERS=3 deno test -A tests/server/threads/route_tests.ts
  * ```
  *
  * @module

@@ -1,5 +1,5 @@
 /**
- * The application over a context, as a client meets it: directly, or through the fronts of `ANKYLO_FRONTS`.
+ * The application over a context, as a client meets it: directly, or through the fronts of `ANKYLO_HTTP_WORKERS`.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import { MemoryFronts } from "../../server/threads/memory_fronts.ts";
 import "../leak_check.ts";
 
 /** The number of HTTP workers that requests go through. */
-export const ways = { frontCount: Number(Deno.env.get("ANKYLO_FRONTS")) || 0 };
+export const ways = { frontCount: Number(Deno.env.get("ANKYLO_HTTP_WORKERS")) || 0 };
 
 /** An application that listens nowhere. */
 export interface Application {

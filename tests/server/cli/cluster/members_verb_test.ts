@@ -142,11 +142,9 @@ const verbs: [string[], string, object][] = [
   [["add", "n4=h:1"], "add", { name: "n4", peerAddress: "h:1", role: "data" }],
   [["remove", "n4"], "remove", { name: "n4", force: false }],
   [["remove", "n4", "--force"], "remove", { name: "n4", force: true }],
-  [["promote", "n4"], "promote", { name: "n4" }],
   [["promote-learner", "n4"], "promote", { name: "n4" }],
   [["transfer"], "transfer", {}],
   [["transfer", "--to", "n2"], "transfer", { to: "n2" }],
-  [["failover", "--to", "n2"], "failover", { to: "n2" }],
   [["force-election", "--to", "n2"], "failover", { to: "n2" }],
   [["drain", "n1"], "drain", { name: "n1" }],
   [["drain", "n1", "--undo"], "undrain", { name: "n1" }],
@@ -180,7 +178,7 @@ const wrong = [
   ["add", "n4"],
   ["add", "n4=h:1", "--role", "king"],
   ["remove"],
-  ["failover"],
+  ["force-election"],
   ["cluster-settings", "--auto-replace-after", "soon"],
   ["cluster-settings", "--split-size", "large"],
 ];
@@ -231,7 +229,7 @@ Deno.test("remove works on a server without previews, where --dry-run fails", as
 
 const orders: [string[], string][] = [
   [["transfer"], "done; node2 leads\n"],
-  [["failover", "--to", "node2"], "done; node2 leads\n"],
+  [["force-election", "--to", "node2"], "done; node2 leads\n"],
   [["drain", "node1"], "done; node2 leads\n"],
   [["remove", "node1"], "done; node2 leads\n"],
   [["drain", "node1", "--undo"], "done; node1 leads\n"],

@@ -121,7 +121,7 @@ Deno.test("a node that freezes after a request: a write keeps its key, an admin 
   const key = sent[0][1];
   ok(key);
   deepEqual(sent.splice(0), [["a.invalid", key], ["b.invalid", key]]);
-  match((await run("promote node4", ["a", "b"])).stderr, /^ankylo: outcome_unknown: /);
+  match((await run("promote-learner node4", ["a", "b"])).stderr, /^ankylo: outcome_unknown: /);
   deepEqual(sent, [["a.invalid", null]]);
 });
 
