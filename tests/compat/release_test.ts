@@ -4,93 +4,47 @@
  * @module
  */
 import { equal, match, ok, rejects } from "node:assert/strict";
-import { dirname } from "node:path";
-import { gunzipSync } from "node:zlib";
-import { createServer, readConfig, type Server } from "../../server/mod.ts";
 import { restoreFolder } from "../../server/node/lifecycle.ts";
 import { openStore } from "../../server/archive/open_store.ts";
 import { findMoment } from "../../server/cli/backup/archive_moment.ts";
 import { readKeyRing } from "../../server/config/key_file.ts";
 import { DenoDisk, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { untilHolds } from "../cluster/cluster_life.ts";
-import { cli, smallNode } from "../server/cli/harness.ts";
-import { withFolder } from "../support/temporary_folder.ts";
+import { cli } from "../server/cli/harness.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
-import { ShiftedClock } from "../support/sharding/test_node.ts";
 import { checkEtcdAndJobs, readEtcdAndJobs, readFormerPrimary } from "./etcd_and_jobs.ts";
 import { callerOf, checkFeatures } from "./features.ts";
 import { checkProtocol17, checkRetry, tokenIdOf } from "./protocol_17.ts";
 import { checkBackupPolicy, checkProtocol18 } from "./protocol_18.ts";
+import { checkProtocol19 } from "./protocol_19.ts";
+import { type Unpacked, withServer, withUnpacked } from "./saved_files.ts";
 import type { KeptRelease } from "./write_release.ts";
 
-/** A release's files in a temporary folder. */
-interface Unpacked extends KeptRelease {
-  readonly folder: string;
-  readonly encryptionKeyFile: string | undefined;
-  /** Starts where the writer's stopped, so that delays and TTLs have not run out. */
-  readonly clock: ShiftedClock;
-}
+type Release = KeptRelease & Unpacked;
 
 const releases = new URL("releases/", import.meta.url);
 
-function withRelease(name: string, test: (release: Unpacked) => Promise<void>): Promise<void> {
-  const kept: KeptRelease = JSON.parse(
-    gunzipSync(Deno.readFileSync(new URL(name, releases))).toString(),
-  );
-  return withFolder((folder) => {
-    for (const [path, { base64, sizeBytes }] of Object.entries(kept.files)) {
-      Deno.mkdirSync(dirname(`${folder}/${path}`), { recursive: true });
-      Deno.writeFileSync(`${folder}/${path}`, Uint8Array.fromBase64(base64));
-      Deno.truncateSync(`${folder}/${path}`, sizeBytes);
-    }
-    const clock = new ShiftedClock();
-    clock.jumpMicros = kept.writtenAtMicros - clock.wallMicros();
-    const encryptionKeyFile = "keys" in kept.files ? `${folder}/keys` : undefined;
-    return test({ ...kept, folder, encryptionKeyFile, clock });
-  });
+function withRelease(name: string, test: (release: Release) => Promise<void>): Promise<void> {
+  return withUnpacked<KeptRelease>(new URL(name, releases), test);
 }
 
-async function withServer(
-  dataDir: string,
-  { encryptionKeyFile, clock, accessToken, archive }: Unpacked & {
-    readonly accessToken?: string;
-    readonly archive?: string;
-  },
-  check: (server: Server) => Promise<void>,
-): Promise<void> {
-  const listen = "127.0.0.1:0";
-  const flags = {
-    ...smallNode,
-    dataDir,
-    encryptionKeyFile,
-    accessToken,
-    archive,
-    listen,
-    etcdListen: listen,
-  };
-  const parts = { clock, logger: silentLogger };
-  const server = createServer({ config: readConfig({ flags }), parts });
-  await server.start();
-  try {
-    await check(server);
-  } finally {
-    await server.stop();
-  }
-}
-
-function checkDirectory(dataDir: string, release: Unpacked): Promise<void> {
+function checkDirectory(dataDir: string, release: Release): Promise<void> {
   return withServer(dataDir, release, async (server) => {
+    const isRestored = dataDir.endsWith("/restored");
     for (const set of release.etcdAndJobs ?? []) await checkEtcdAndJobs(server, set);
     for (const set of release.protocol17 ?? []) {
       await checkProtocol17(server, set);
-      await checkRetry(server, set, { isRestored: dataDir.endsWith("/restored") });
+      await checkRetry(server, set, { isRestored });
     }
     for (const set of release.protocol18 ?? []) await checkProtocol18(server.url, set);
+    for (const set of release.protocol19 ?? []) {
+      await checkProtocol19(server.url, set, { isRestored });
+    }
     await checkFeatures(server.url, release, (ms) => release.clock.pass(ms * 1_000));
   });
 }
 
-async function checkUnnamedToken(release: Unpacked): Promise<void> {
+async function checkUnnamedToken(release: Release): Promise<void> {
   if (release.unnamedToken === undefined) return;
   const { secret, id } = release.unnamedToken;
   await withServer(
@@ -100,7 +54,7 @@ async function checkUnnamedToken(release: Unpacked): Promise<void> {
   );
 }
 
-async function checkInheritedPolicy(dataDir: string, release: Unpacked): Promise<void> {
+async function checkInheritedPolicy(dataDir: string, release: Release): Promise<void> {
   if (release.protocol18 === undefined) return;
   await withServer(
     dataDir,
@@ -138,7 +92,7 @@ async function restore(
 
 /** The gate opens one directory and archive of each release, and the sweep all of them. */
 const sweepOnly =
-  /^(1197e045_(encrypted_1|plain_[14])|9159f226_switchover|(d7ca4cf5|cbd86c57)_plain)/;
+  /^(1197e045_(encrypted_1|plain_[14])|9159f226_switchover|(d7ca4cf5|cbd86c57|5a15e0e4)_plain)/;
 
 for (const { name } of Deno.readDirSync(releases)) {
   const ignore = !(sweepOnly.test(name) ? isSweep : isLongRun);

@@ -1,6 +1,6 @@
 /**
  * Writes the data directory and the archive of a real server with the features of `features.ts`, `etcd_and_jobs.ts`,
- * `protocol_17.ts` and `protocol_18.ts`, packed in one file:
+ * `protocol_17.ts`, `protocol_18.ts` and `protocol_19.ts`, packed in one file:
  *
  * ```
  * deno run -A --no-check tests/compat/write_release.ts NAME SHARDS [encrypted] [switchover] [bulk]
@@ -30,6 +30,7 @@ import {
   writeProtocol17,
 } from "./protocol_17.ts";
 import { type Protocol18Set, writeClusterRecords, writeProtocol18 } from "./protocol_18.ts";
+import { type Protocol19Set, writeProtocol19 } from "./protocol_19.ts";
 import { filesOf } from "./write_folder.ts";
 
 /** The files of a release, and what is in them. */
@@ -42,6 +43,8 @@ export interface KeptRelease extends WrittenFeatures {
   readonly protocol17?: readonly Protocol17Set[];
   /** Since 0.5.0. */
   readonly protocol18?: readonly Protocol18Set[];
+  /** Since 0.6.0. */
+  readonly protocol19?: readonly Protocol19Set[];
   /** An unnamed root token with which the node first started, and its ID. Since 0.4.0. */
   readonly unnamedToken?: { readonly secret: string; readonly id: string };
   /** After a switchover, `files` also has `former/data/…` and `former/archive/…`, which contain this set. */
@@ -76,6 +79,7 @@ async function writeRelease(
   const etcdAndJobs: EtcdAndJobs[] = [];
   const protocol17: Protocol17Set[] = [];
   const protocol18: Protocol18Set[] = [];
+  const protocol19: Protocol19Set[] = [];
   let unnamedToken: KeptRelease["unnamedToken"];
   let former: KeptRelease["former"];
   const flagsOf = (root: string) => ({
@@ -100,6 +104,7 @@ async function writeRelease(
     etcdAndJobs.push(await writeEtcdAndJobs(server, "tables/"));
     protocol17.push(await writeProtocol17(server, "tables/"));
     protocol18.push(await writeProtocol18(url, "tables/"));
+    protocol19.push(await writeProtocol19(url, "tables/"));
     await command("vacuum");
     await untilHolds(() => command("backup", "full"));
     files = filesOf(new DenoDisk(), folder);
@@ -109,6 +114,7 @@ async function writeRelease(
     etcdAndJobs.push(await writeEtcdAndJobs(server, "log/"));
     protocol17.push(await writeProtocol17(server, "log/"));
     protocol18.push(await writeProtocol18(url, "log/"));
+    protocol19.push(await writeProtocol19(url, "log/"));
     if (hasBulkDeletion) await writeBulkDeletion(server, "log/");
     await command("restore-point", "create", "end");
     files = filesOf(new DenoDisk(), folder);
@@ -137,18 +143,24 @@ async function writeRelease(
     }, { ...flagsOf(folder), archive: undefined, accessToken: secret });
     await withNode(write, flagsOf(folder));
   }
-  const kept = Object.entries(files).filter(([path]) => !/\/(RESERVE|audit\/.*)$/.test(path))
-    .map(([path, text]) => [path.slice(folder.length + 1), trimmed(Uint8Array.fromBase64(text))]);
   return {
-    files: Object.fromEntries(kept),
+    files: keptFiles(folder, files),
     sets,
     etcdAndJobs,
     protocol17,
     protocol18,
+    protocol19,
     unnamedToken,
     former,
     writtenAtMicros: Date.now() * 1_000,
   };
+}
+
+/** Converts the result of `filesOf` for a folder to the form in which it is saved. */
+export function keptFiles(folder: string, files: Record<string, string>): KeptRelease["files"] {
+  const kept = Object.entries(files).filter(([path]) => !/\/(RESERVE|audit\/.*)$/.test(path))
+    .map(([path, text]) => [path.slice(folder.length + 1), trimmed(Uint8Array.fromBase64(text))]);
+  return Object.fromEntries(kept);
 }
 
 function commandOf(run: RunVerb): (...args: string[]) => Promise<void> {
