@@ -139,7 +139,7 @@ spec:
             optional: true
       containers:
         - name: ankylo
-          image: ankylo:0.6.0
+          image: ankylo:0.7.0
           resources:
             limits:
               memory: 2Gi

@@ -19,12 +19,12 @@ const scanTotals = {
 
 const upgrade = {
   state: "finalized",
-  protocol: 19,
-  targetProtocol: 19,
+  protocol: 20,
+  targetProtocol: 20,
   downgradeProtocol: null,
   blockers: [],
   nextStep: "none",
-  members: [{ name: "node1", version: "0.6.0", protocol: 19, protocolMax: 19 }],
+  members: [{ name: "node1", version: "0.7.0", protocol: 20, protocolMax: 20 }],
   standbys: [],
 };
 
@@ -67,8 +67,8 @@ export const clusterExamples: Examples = {
         comingCount: 0,
         peerAddress: "127.0.0.1:4513",
         url: "http://127.0.0.1:4512",
-        version: "0.6.0",
-        protocol: 19,
+        version: "0.7.0",
+        protocol: 20,
       }],
     },
   },
@@ -193,8 +193,8 @@ export const clusterExamples: Examples = {
         zone: "",
         url: "http://127.0.0.1:4512",
         peerAddress: "127.0.0.1:4513",
-        version: "0.6.0",
-        protocol: 19,
+        version: "0.7.0",
+        protocol: 20,
         alive: true,
         seenAt: "2026-12-27T11:43:11.383Z",
         draining: false,
@@ -246,7 +246,7 @@ export const clusterExamples: Examples = {
     url: "/v1/status",
     response: {
       node: "node1",
-      version: "0.6.0",
+      version: "0.7.0",
       role: "data",
       leader: true,
       dataLeader: true,

@@ -142,7 +142,7 @@ trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given
   await eventually(async () => equal(await readiness(), '{"ready":true}'));
 
   equal(await first.stop(), 0);
-  first.start(["--peer-protocol", "18"]);
+  first.start(["--peer-protocol", "19"]);
   await first.whenReady();
   await eventually(async () => match(await run("ankylo upgrade"), /: ready\n/));
   match(await run("ankylo upgrade finalize"), /: finalized\n/);

@@ -14,7 +14,7 @@ import { locked } from "../../support/lockfile.ts";
 import { runApart, sh } from "../../support/programs.ts";
 
 /** The release that the trial upgrades from. Its image is tagged with its version. */
-export const previousRelease = { version: "0.5.0", commit: "cbd86c57", protocol: 18 } as const;
+export const previousRelease = { version: "0.6.0", commit: "5a15e0e4", protocol: 19 } as const;
 
 /** The tag of this checkout's image. */
 export const imageTag = "test";
