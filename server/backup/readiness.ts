@@ -8,7 +8,6 @@
  *
  * @module
  */
-import { peerSupports } from "../../consensus/mod.ts";
 import { errorText, type JobState, PeriodicTask, withTimeLimit } from "../../storage/env/mod.ts";
 import { ArchiveError, type Duty, type ObjectStore, probeAccess } from "../../storage/mod.ts";
 import { jsonKind, roleOf, type StandbyState } from "../../sharding/backup/mod.ts";
@@ -143,11 +142,6 @@ export class PromotionReadiness {
     if (nodeId === identity.nodeId) return await this.#checkHere(url, deadlineMs);
     const unreachable = [{ failure: "unreachable, so its access to the archive was not checked" }];
     if (!channel.isConnected(nodeId)) return unreachable;
-    if (!peerSupports(channel, nodeId, "readinessProbes")) {
-      const failure = "below peer protocol 18, so its access to the archive was not checked. " +
-        "A release before 0.5.0 applies only its own --archive and --backup-keep";
-      return [{ failure }];
-    }
     const call = { kind: probeKind, group, question: url };
     return await calls.atNode(nodeId, call, { deadlineMs }).catch(() => unreachable);
   }

@@ -20,10 +20,15 @@ export interface RecordCoverage {
 /** The entry's key, which is shorter than that of any record. In archives: never change. */
 export const coverageKey: string = requestSpace;
 
-/** @param olderFrom Replaces `from` for releases before 0.6.0. */
-export function encodeCoverage({ from, scope }: RecordCoverage, olderFrom = from): Uint8Array {
-  const batchesFrom = olderFrom === from ? undefined : from;
-  return new TextEncoder().encode(JSON.stringify({ from: olderFrom, scope, batchesFrom }));
+/**
+ * Releases before 0.6.0 miss the batch records of a full backup without noticing. They read only the stored `from`,
+ * which covers nothing, so they never keep a retry scope. In archives: never change.
+ *
+ * @param version The version of the entry.
+ */
+export function encodeCoverage({ from, scope }: RecordCoverage, version: number): Uint8Array {
+  const batchesFrom = from === version ? undefined : from;
+  return new TextEncoder().encode(JSON.stringify({ from: version, scope, batchesFrom }));
 }
 
 /** @param bytes Verified by the checksum of their table. */

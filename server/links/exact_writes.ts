@@ -22,16 +22,11 @@ export function identitiesAmong(rows: readonly Row[], identities: readonly numbe
   return rows.slice(1).map(({ identity }) => identity).filter((one) => identities.includes(one));
 }
 
-/**
- * Returns the value that `LinkSettings.isExact` should have.
- *
- * @param isSupported Whether all members of this cluster have peer protocol 14.
- */
-export function wantedExactness(states: States, isSupported: boolean): boolean | undefined {
+/** Returns the value that `LinkSettings.isExact` should have. */
+export function wantedExactness(states: States): boolean | undefined {
   const current = states.links?.isExact;
   // A declaration would clear the mark of a restore before the operator resumes a link.
   if (states.links?.isRestored) return current;
-  if (current === undefined && !isSupported) return undefined;
   const others = states.links === undefined ? [] : states.rows.slice(1);
   if (others.some(({ identity }) => !states.directory.exact?.includes(identity))) return false;
   // Without links, or before a peer's first message, there is no evidence for a change.

@@ -10,7 +10,6 @@ import type { Clock, Deadline } from "../../storage/env/mod.ts";
 import { WrittenBytes, type WrittenSources } from "../backup/archiving/written_bytes.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
 import type { LinkPosition } from "../../sharding/cluster/state/meta_state.ts";
-import type { ClusterFeatures } from "../../sharding/shard/api/features.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
 import type { MetaProposer } from "../../sharding/cluster/parts.ts";
@@ -21,7 +20,6 @@ export interface LinkHoldsConfig extends WrittenSources {
   readonly control: MetaProposer;
   readonly replica: Pick<ReplicaView, "versionNow" | "watermark">;
   readonly clock: Pick<Clock, "monotonicMs">;
-  readonly features: Pick<ClusterFeatures, "isAvailable">;
   /** Returns the free bytes of the data disk. */
   roomBytes(): number;
   /** Tells whether the disk of any shard is full. */
@@ -75,7 +73,7 @@ export class LinkHolds {
     wanted: readonly WantedHold[],
     options: HoldLimits & Deadline,
   ): Promise<ReadonlyMap<string, string>> {
-    const { machine, control, clock, features } = this.#config;
+    const { machine, control, clock } = this.#config;
     const { links: before = [] } = machine.state;
     const nowMs = clock.monotonicMs();
     if (this.#shift === undefined || nowMs - this.#calledAtMs > restMs) {
@@ -105,10 +103,7 @@ export class LinkHolds {
         old.position === one.position &&
         one.sizeBytes - old.sizeBytes < options.logSizeBytesMax / 64
       );
-    // An older program would stop at the command.
-    if (isEnough || (before.length === 0 && !features.isAvailable("links"))) {
-      return reasons;
-    }
+    if (isEnough) return reasons;
     await control.propose({ kind: "links", positions }, options).catch((error) => {
       throw toShardError(error);
     });

@@ -39,8 +39,6 @@ export interface TakerConfig {
   readonly reads: LinkReads;
   /** The size of the largest command. */
   readonly commandSizeBytesMax: number;
-  /** Tells whether all members can store derived writes. */
-  acceptsDerived(): boolean;
 }
 
 type Change = readonly [key: string, offer: Offer];
@@ -77,8 +75,13 @@ export class Taker {
     const place = states.placeOf(link);
     const knowledge = this.#known(link);
     const { doubted } = states.taken;
-    const acceptsDerived = this.#config.acceptsDerived();
-    const ask = { ...place, knowledge, doubted, acceptsDerived, sizeBytesMax: this.#sizeBytesMax };
+    const ask = {
+      ...place,
+      knowledge,
+      doubted,
+      acceptsDerived: true,
+      sizeBytesMax: this.#sizeBytesMax,
+    };
     if (place.position > 0) return ask;
     const ranges = within(rangesOf(link.prefixes), [{ start: place.piece?.start }]);
     const question = { ranges, at: await reads.present(states.soon), links: states.settings };

@@ -35,10 +35,6 @@ export interface WorkConfig extends StatesConfig, HoldLimits, ElectionSetting {
   readonly commandSizeBytesMax: number;
   /** The monotonic time at which this node was opened. */
   readonly startedMs: number;
-  /** Tells whether this cluster can use exact numbers. */
-  allowsExact(): boolean;
-  /** Tells whether all members can store derived writes. */
-  acceptsDerived(): boolean;
   /** Returns names for the recoveries of this cluster. */
   recoveries(): readonly string[];
   /** Writes an event for operators, if the meta group takes it. */
@@ -190,7 +186,7 @@ export class Work {
     const prefixes = [...new Set(links.flatMap((link) => link.prefixes))].sort();
     const { prefixes: before = [], formerPrefixes = [] } = this.states.links ?? {};
     const former = [...before, ...formerPrefixes].filter((one) => !prefixes.includes(one));
-    const isExact = wantedExactness(this.states, this.config.allowsExact());
+    const isExact = wantedExactness(this.states);
     return { prefixes, formerPrefixes: former.sort(), isExact };
   }
 

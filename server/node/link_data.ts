@@ -45,7 +45,6 @@ export function openLinkData(
       roomBytes: () => disk.freeSpaceBytes(dataDirectory) ?? Infinity,
       isFull: () =>
         others.isFull || parts.shards.some(({ engine }) => engine.failure?.code === "disk_full"),
-      features: control.features,
     }),
   };
 }
@@ -70,9 +69,6 @@ export function openLinks(
     ...config.links,
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     random: config.random.fork("links"),
-    allowsExact: () =>
-      parts.machine.state.members.length > 0 && control.features.isAvailable("exactJson"),
-    acceptsDerived: () => control.features.isAvailable("patches"),
     clusterId: identity.clusterId,
     electionTimeoutMs: options?.raft?.electionTimeoutMs,
     startedMs: parts.startedMs,

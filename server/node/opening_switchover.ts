@@ -20,7 +20,6 @@ export function openSwitchover(config: NodeConfig, parts: NodeParts): Switchover
   return new Switchover({
     machine,
     identity: parts.identity,
-    channel: parts.channel,
     metaGroup: parts.metaGroup,
     control: parts.control,
     calls: parts.calls,

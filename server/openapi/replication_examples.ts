@@ -11,7 +11,6 @@ const fencing = {
   promotedAt: "2026-11-23T08:05:00.000000Z",
   branchedAt: "2026-11-23T08:00:00.000000Z",
   otherPrimaries: [],
-  local: false,
 };
 
 const switchoverStatus = {

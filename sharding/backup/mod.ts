@@ -90,7 +90,7 @@ export { emptyAccess, isNamingKey, type MadeToken } from "../cluster/state/acces
 export * from "../cluster/state/imported_configuration.ts";
 export { knownMembers, type MetaProposer } from "../cluster/parts.ts";
 
-// Members: calls to them, and the features that their releases support.
+// Members: calls to them, and the cluster's version.
 
 /** This node's view of the meta group's leader and voters. */
 export interface MetaGroup extends GroupView {
@@ -111,15 +111,7 @@ export {
 } from "../cluster/state/member.ts";
 export { machineOf } from "../cluster/state/machines.ts";
 export { type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
-export { FeatureGate, featureRefusal, isInUse, whyUnavailable } from "../cluster/feature_gate.ts";
-export type { GateSources } from "../cluster/feature_table.ts";
-export {
-  commonProtocol,
-  isConfirmed,
-  knownOlderMember,
-  whyUnconfirmed,
-} from "../cluster/features.ts";
-export type { ClusterFeatures } from "../shard/api/features.ts";
+export { commonProtocol } from "../cluster/features.ts";
 
 // Archiving: reading the log, the tables and the hash of all shards at one version.
 

@@ -63,6 +63,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/backup"],
   ["server/backup/policy"],
   ["server/backup/restore"],
+  ["server/legacy/backup"],
   ["server/backup/archiving"],
   ["server/backup/readiness.ts"],
   ["server/backup/standby"],
@@ -170,7 +171,7 @@ const modules: readonly Module[] = [
   },
   {
     name: "node",
-    files: /^(sharding|server\/(backup|links|node))\//,
+    files: /^(sharding|server\/(backup|legacy\/backup|links|node))\//,
     entryPoints: [
       "server/node/mod.ts",
       "server/node/lifecycle.ts",

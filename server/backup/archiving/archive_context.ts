@@ -14,7 +14,6 @@ import type {
 } from "../../../storage/mod.ts";
 import type {
   ArchiveState,
-  ClusterFeatures,
   DurableClusterState,
   EventText,
   HostedFolder,
@@ -83,7 +82,6 @@ export interface ClusterNode extends HostedFolder, Pick<ArchivedData, "replica">
   readonly channel: PeerChannel;
   readonly calls: PeerCalls;
   readonly control: MetaProposer & {
-    readonly features: ClusterFeatures;
     /** Waits until this node has applied all that the meta group has committed. */
     refreshAccess(options: Deadline): Promise<void>;
     nowMicros(): number;
@@ -142,8 +140,6 @@ export interface TimelineContext
   uploadedFrom?(): number;
   lifecycleRule?(): LifecycleRule | undefined;
   retryScope(): RetryScope;
-  /** Returns whether the tables, and so a full backup, may contain the idempotency records of batch commands. */
-  hasBatchRecords?(): boolean;
   /** Returns a closed version that includes every acknowledged write. @throws {ShardError} */
   currentVersion(): Promise<number>;
   /** Resolves once all shards have closed a version. @throws {ShardError} */

@@ -5,7 +5,6 @@
  *
  * @module
  */
-import { peerSupports } from "../../../consensus/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import {
   archiveOf,
@@ -132,21 +131,16 @@ function progressOf(
 
 /**
  * Tells whether the unarchived span of an unfinished flush is empty. An idle cluster then loses nothing, although its
- * store is unreachable, or its archiver runs a release that cannot flush.
+ * store is unreachable.
  */
 async function isNothingMissing(
   { node, archiver, signal }: FlushedArchive,
   target: string,
   span: ChangeSpan,
 ): Promise<boolean> {
-  const { replica, placed, clock, gate, channel, machine } = node;
+  const { replica, placed, clock, gate } = node;
   const { work } = archiver;
-  if (work === undefined) {
-    const archiverId = archiveOf(machine.state.archives, target)?.archiverId ?? 0;
-    if (!channel.isConnected(archiverId) || peerSupports(channel, archiverId, "cleanStop")) {
-      return false;
-    }
-  } else if (work.shipping.configurationVersion > span.after) return false;
+  if (work === undefined || work.shipping.configurationVersion > span.after) return false;
   const check = async (): Promise<boolean> => {
     await gate.reach(span.through, { deadlineMs: clock.monotonicMs() + 10 * pollMs });
     return await hasNoWrites({ replica, placed, clock, owner: target }, span);

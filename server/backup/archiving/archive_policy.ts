@@ -15,6 +15,7 @@ import {
   sourceTimeline,
   type StoredPolicy,
 } from "../../../sharding/backup/mod.ts";
+import { predatesPolicies } from "../../legacy/backup/archiving.ts";
 import { eventOf } from "../archive_event.ts";
 import { encryptionQuery } from "../bucket_encryption.ts";
 import type { ArchiveClaim } from "./archive_claim.ts";
@@ -107,9 +108,7 @@ export class ArchivePolicy {
   async load(store: ObjectStore): Promise<void> {
     const { machine, logger } = this.#node;
     const { policy, past, knownPast, began } = this.#claim.state;
-    // A timeline that was written without a policy comes from an older release, which used flags and defaults.
-    const isUpgraded = knownPast !== undefined && knownPast !== began.parent?.timeline &&
-      knownPast !== sourceTimeline(machine.state);
+    const isUpgraded = predatesPolicies(this.#claim.state, sourceTimeline(machine.state));
     this.#policy = policy ??
       (isUpgraded ? initialPolicy : await readInheritedPolicy(store, machine.state));
     // The lost commits may include a change of the policy.

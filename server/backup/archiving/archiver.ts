@@ -5,7 +5,6 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import { peerSupports } from "../../../consensus/mod.ts";
 import { errorText } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
@@ -26,6 +25,7 @@ import {
   sourceTimeline,
   unlessAborted,
 } from "../../../sharding/backup/mod.ts";
+import { lastGapEventMicros } from "../../legacy/backup/archiving.ts";
 import { abortableStore } from "../abortable_store.ts";
 import { ArchivePolicy } from "./archive_policy.ts";
 import { ArchiveClaim, changeArchive, proposalMsMax } from "./archive_claim.ts";
@@ -38,7 +38,6 @@ import {
   currentVersion,
   type ElectionConfig,
 } from "./archiver_election.ts";
-import { ConfigurationLog } from "./configuration_log.ts";
 import { LogShipping, type ShippingConfig } from "./log_shipping.ts";
 import { withMountCheck } from "./mount_check.ts";
 
@@ -74,9 +73,6 @@ export class Archiver {
   #running: Promise<void> | undefined;
   #work: ArchiverWork | undefined;
   #mayHaveLeftovers = true;
-  /** The revocations that this node writes on behalf of an older archiver. */
-  readonly #revocations = new ConfigurationLog();
-  #revoking: Promise<void> | undefined;
 
   constructor(config: ArchiverConfig) {
     this.#config = config;
@@ -127,7 +123,6 @@ export class Archiver {
     this.#wakeUp.abort();
     this.#work?.claim.end(reason);
     await this.#running;
-    await this.#revoking;
   }
 
   /** Reacts to a change of the meta group's state. */
@@ -246,16 +241,14 @@ export class Archiver {
       signal,
       segmentSizeBytesMax: node.segmentSizeBytesMax,
       reopen: async () => abortableStore(this.#mountedStore(await this.#reopen()), signal),
-      uploadedFrom: () => {
-        // An archiver of a release before 0.6.0 leaves only the event.
-        const event = node.machine.state.events.findLast(({ kind, reason }) =>
-          kind === "archive_gap" && reason.startsWith(`${target} `)
-        );
-        return Math.max(state.began.at, this.#state?.discardedThrough ?? 0, event?.atMicros ?? 0);
-      },
+      uploadedFrom: () =>
+        Math.max(
+          state.began.at,
+          this.#state?.discardedThrough ?? 0,
+          lastGapEventMicros(node.machine.state, target),
+        ),
       lifecycleRule: () => this.#config.archive.store.lifecycleRule,
       retryScope: () => retryScopeOf(node),
-      hasBatchRecords: () => node.control.features.isInUse("batchCommands"),
       currentVersion: () => unlessAborted(signal, () => currentVersion(node)),
       awaitClosed: (version) => {
         const deadlineMs = clock.monotonicMs() + closeMsMax;
@@ -284,30 +277,12 @@ export class Archiver {
 
   /** Runs while another node is the archiver. That node takes the next backup, so an interrupted one here is removed. */
   async #standBy(): Promise<void> {
-    const { disk, clock, channel } = this.#config.node;
-    const state = this.#state;
-    if (state?.knownPast && !peerSupports(channel, state.archiverId, "configurationImport")) {
-      this.#revoking ??= this.#writeRevocations().finally(() => this.#revoking = undefined);
-    }
+    const { disk, clock } = this.#config.node;
     if (!this.#mayHaveLeftovers) return;
     const layout = folderLayouts.keptTables;
     await removeFolder({ disk, clock, directory: `${this.#directory}/backup`, layout });
     await removeFolder({ disk, clock, directory: `${this.#directory}/scratch` });
     this.#mayHaveLeftovers = false;
-  }
-
-  /** An older archiver writes no revocations, so the tokens of an earlier snapshot would stay valid in the archive. */
-  async #writeRevocations(): Promise<void> {
-    const { node: { machine, logger }, archive: { target } } = this.#config;
-    const { signal } = this.#stopping;
-    this.#revocations.observe(machine.state, 0);
-    this.#revocations.release(Infinity);
-    try {
-      await this.#revocations.writeRevocations(abortableStore(this.#mountedStore(), signal));
-    } catch (error) {
-      // The next round retries.
-      if (!signal.aborted) logger.log("warn", "archive_waits", { target, reason: String(error) });
-    }
   }
 }
 

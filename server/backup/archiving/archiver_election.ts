@@ -16,7 +16,6 @@ import {
   archiveOf,
   type ArchiveState,
   jsonKind,
-  knownOlderMember,
   memberOfId,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
@@ -69,8 +68,6 @@ export class ArchiverElection {
   #hurriedUntilMs = -Infinity;
   /** The last epoch that this node has seen, and when it began. */
   #lastClaim: { readonly epoch: number; readonly atMs: number } | undefined;
-  /** The member whose upgrade was last reported as necessary. */
-  #olderMember: string | undefined;
 
   constructor(config: ElectionConfig) {
     this.#config = config;
@@ -123,7 +120,6 @@ export class ArchiverElection {
       }
       if (!this.#hasWaited(known, askedMs)) return "waiting";
       this.#vacantSinceMs = Infinity;
-      if (state.archives.length === 0 && this.#awaitsUpgrade()) return "waiting";
     }
     const isClaimed = await (known === undefined ? this.#claimNew() : this.#takeOver(known));
     return isClaimed ? { epoch: (known?.epoch ?? 0) + 1 } : "waiting";
@@ -165,18 +161,6 @@ export class ArchiverElection {
     const ledShare = shards().filter(({ group }) => group.isLeader).length / (shards().length || 1);
     const waitMs = base + ifLeader * ledShare + (this.isWarm(known) ? 0 : ifCold);
     return nowMs - this.#vacantSinceMs >= waitMs || nowMs < this.#hurriedUntilMs;
-  }
-
-  /** Tells whether a member's release predates archives. Such a member would crash when it applies a claim. */
-  #awaitsUpgrade(): boolean {
-    const { node, archive: { target } } = this.#config;
-    const older = knownOlderMember(node, "archives");
-    if (older !== undefined && older !== this.#olderMember) {
-      const reason = `${older} runs a version that does not support archives: upgrade it first`;
-      node.logger.log("warn", "archive_waits", { target, reason });
-    }
-    this.#olderMember = older;
-    return older !== undefined;
   }
 
   async #claimNew(): Promise<boolean> {

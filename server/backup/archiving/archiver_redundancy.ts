@@ -2,12 +2,11 @@
  * Checks that other data nodes could take over an archive. Backups and fencing otherwise end with the archiver, while
  * the cluster keeps accepting writes.
  *
- * Only a node that says so counts as lacking the archive. One that is restarting or runs an older release therefore
- * raises no alarm.
+ * Only a node that says so counts as lacking the archive. One that is restarting therefore raises no alarm.
  *
  * @module
  */
-import { ignoreCallFailure, peerSupports } from "../../../consensus/mod.ts";
+import { ignoreCallFailure } from "../../../consensus/mod.ts";
 import { archiveOf, jsonKind } from "../../../sharding/backup/mod.ts";
 import type { ArchivingNode } from "./archive_context.ts";
 import type { ArchiveTargets } from "./archive_targets.ts";
@@ -59,9 +58,7 @@ export class ArchiverRedundancy {
 
   async #ask(nodeId: number, target: string): Promise<boolean> {
     const { identity, channel, calls, clock, metaGroup: group } = this.#node;
-    const canRespond = nodeId !== identity.nodeId && channel.isConnected(nodeId) &&
-      peerSupports(channel, nodeId, "archiverRedundancy");
-    if (!canRespond) return false;
+    if (nodeId === identity.nodeId || !channel.isConnected(nodeId)) return false;
     const call = { kind: lacksArchiveKind, group, question: target };
     const deadlineMs = clock.monotonicMs() + responseMsMax;
     return await calls.atNode(nodeId, call, { deadlineMs }).catch(ignoreCallFailure) ?? false;

@@ -224,8 +224,6 @@ export class Archives {
   }
 
   async changePolicy(target: string, change: PolicyChange, options: Deadline): Promise<void> {
-    // An older release would ignore the policy as the archiver, and expire backups by its own flags.
-    await this.#config.control.features.enable("backupPolicy", options.deadlineMs);
     const { policy, shipping } = await this.#withPolicy(target, options);
     await policy.change(change);
     shipping.observeConfiguration();

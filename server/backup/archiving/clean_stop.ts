@@ -79,8 +79,6 @@ export class CleanStop {
   readonly #peers: StopPeers;
   readonly #tasks = new Map<string, Task>();
   readonly #startedMicros: number;
-  /** The members that have taken no part in this stop, because their protocol is too old. */
-  readonly #olderNames = new Set<string>();
   /** The write pause that this node currently requests of all nodes. */
   #pause: PauseRequest | undefined;
 
@@ -145,11 +143,8 @@ export class CleanStop {
       peers = await this.#peers.survey({ hold: this.#pause }, deadlineMs);
       impact = this.#impactWith(peers);
     }
-    for (const { member, isOlder } of peers) if (isOlder) this.#olderNames.add(member.name);
     this.#add(peers.flatMap(({ state }) => Object.keys(state?.standings ?? {})));
-    const haveDrained = peers.every(({ state, isOlder, isSilent }) =>
-      state ? !state.isWriting : isOlder || isSilent
-    );
+    const haveDrained = peers.every(({ state, isSilent }) => state ? !state.isWriting : isSilent);
     const isDrained = impact !== "ends" || (this.#isPausing && haveDrained);
     return { impact, peers, isDrained, deadlineMs };
   }
@@ -302,11 +297,6 @@ export class CleanStop {
   /** Returns why an archive may lack writes that this node does not know of. */
   #whyUnconfirmed({ target, status, progress }: Task, { impact }: Survey): string | undefined {
     if (status === "open") return undefined;
-    if (this.#olderNames.size > 0) {
-      const names = [...this.#olderNames].sort().join(", ");
-      return `members with an older peer protocol neither pause nor archive writes at a stop: ${names}; ` +
-        "before you stop the whole cluster, stop its clients and wait for the archive to catch up";
-    }
     const isFlushed = progress !== undefined && progress.reason === undefined;
     if (status === "left" || impact !== "ended" || isFlushed) return undefined;
     return this.#peers.completed(target) === undefined
@@ -332,9 +322,8 @@ function holdsData({ role }: Pick<Member, "role">): boolean {
   return role === "data" || role === "learner";
 }
 
-/** An older node cannot be asked, and most likely has the same archives. */
-function mayArchive({ member, state, isOlder }: Peer, target: string): boolean {
-  return isOlder ? holdsData(member) : state?.standings[target] !== undefined;
+function mayArchive({ state }: Peer, target: string): boolean {
+  return state?.standings[target] !== undefined;
 }
 
 function canAdvance({ target }: Task, { impact, peers }: Survey): boolean {

@@ -1,5 +1,5 @@
 /**
- * Queues changes of settings, quotas, tokens, features and the backup policy until the archiver writes them.
+ * Queues changes of settings, quotas, tokens and the backup policy until the archiver writes them.
  *
  * The meta group has no versions, so a snapshot gets the version at which the archiver saw the change. It is written
  * before the log segment that covers that version. So is the marker of an aborted switchover.
@@ -15,21 +15,18 @@ import {
   putRevocation,
   timelineOf,
 } from "../../../storage/mod.ts";
-import {
-  type Configuration,
-  emptyAccess,
-  inheritedFeatures,
-  type MetaState,
-} from "../../../sharding/backup/mod.ts";
+import { type Configuration, emptyAccess, type MetaState } from "../../../sharding/backup/mod.ts";
 import { archivedSettings } from "../policy/inheritance.ts";
 
 type ObservedState =
   & Pick<Configuration, "backupPolicy">
-  & Pick<MetaState, "settings" | "access" | "features" | "namingKey" | "switchover">;
+  & Pick<MetaState, "settings" | "access" | "namingKey" | "switchover">;
 
 /** Changes within one such interval share a snapshot. */
 const intervalMicros = 250_000;
 const queuedCountMax = 64;
+/** Release 0.6.0 handles such data in a standby or a restore only if the snapshot names it. In archives. */
+const archivedFeatures: readonly string[] = ["leases", "patches", "jobs", "jobReruns"];
 /** Revocations per call, so that a long list does not delay the log. */
 const revocationCountMax = 32;
 
@@ -55,19 +52,18 @@ export class ConfigurationLog {
   observe(state: ObservedState, version: number): void {
     const before = this.#observed;
     const isSame = state.settings === before?.settings && state.access === before.access &&
-      state.features === before.features && state.namingKey === before.namingKey &&
+      state.namingKey === before.namingKey &&
       JSON.stringify(state.backupPolicy) === JSON.stringify(before.backupPolicy);
     this.#observed = state;
     if (isSame) return;
     const { settings, access: { quotas, tokens, revokedIds = [] } = emptyAccess } = state;
     for (const id of revokedIds) this.#unwrittenIds.add(id);
-    const features = inheritedFeatures.filter((name) => state.features?.includes(name));
     const configuration = {
       settings: archivedSettings(settings),
       backupPolicy: state.backupPolicy,
       quotas,
       tokens: tokens.map(({ usedAtMicros: _, ...token }) => token),
-      ...features.length > 0 && { features },
+      features: archivedFeatures,
       ...state.namingKey !== undefined && { namingKey: state.namingKey },
     };
     const text = JSON.stringify(configuration);

@@ -68,9 +68,7 @@ export async function encodePart(
   const segment = { folder, from, to, job: undefined };
   // This entry tells a standby from which version the segment has all idempotency records.
   const recordsFrom = records === undefined ? to : from;
-  // An older standby misses the batch records of a full backup without noticing, so it must not keep the retry scope.
-  const olderFrom = context.hasBatchRecords?.() ? to : recordsFrom;
-  const value = encodeCoverage({ from: recordsFrom, scope: retryScope() }, olderFrom);
+  const value = encodeCoverage({ from: recordsFrom, scope: retryScope() }, to);
   const coverage = { key: coverageKey, version: to, kind: EntryKind.value, value };
   const bytes = await writeLogSegment(segment, writes.concat(coverage, records ?? []), {
     scratch,

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type NodeId, peerSupports } from "../../../consensus/mod.ts";
+import type { NodeId } from "../../../consensus/mod.ts";
 import { withTimeLimit } from "../../../storage/env/mod.ts";
 import {
   jsonKind,
@@ -42,10 +42,8 @@ export interface PeerState {
 /** A connected member, or this node. */
 export interface Peer {
   readonly member: Member;
-  /** Absent if the member has not responded, or `isOlder` is set. */
+  /** Absent if the member has not responded. */
   readonly state?: PeerState;
-  /** Set if the member's release does not know these messages. */
-  readonly isOlder: boolean;
   /** Set if the member has sent nothing at all for `silentMs`. */
   readonly isSilent: boolean;
   /** Set if the member is expected to keep voting after this node has stopped. */
@@ -109,17 +107,16 @@ export class StopPeers {
       const { nodeId } = member;
       if (member === own) {
         const state = await this.#receiveNotice({ hold: notice.hold }, nodeId);
-        return { member, state, isOlder: false, isSilent: false, isStaying: false };
+        return { member, state, isSilent: false, isStaying: false };
       }
-      const isOlder = !peerSupports(channel, nodeId, "cleanStop");
       const isSilent = clock.monotonicMs() - channel.heardAtMs(nodeId) > silentMs;
-      const state = isOlder
-        ? undefined
-        : await calls.atNode(nodeId, call, { deadlineMs: limitMs }).catch(ignoreOperational);
+      const state = await calls.atNode(nodeId, call, { deadlineMs: limitMs }).catch(
+        ignoreOperational,
+      );
       // The threads of a process stop together.
       const isSibling = own !== undefined && machineOf(own) === machineOf(member);
-      const isStaying = !isSibling && (isOlder ? !isSilent : state?.isStopping === false);
-      return { member, state, isOlder, isSilent, isStaying };
+      const isStaying = !isSibling && state?.isStopping === false;
+      return { member, state, isSilent, isStaying };
     }));
   }
 

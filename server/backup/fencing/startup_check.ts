@@ -4,7 +4,6 @@
  *
  * @module
  */
-import { peerSupports } from "../../../consensus/mod.ts";
 import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { jsonKind, pause, timelinesOf, untilStopped } from "../../../sharding/backup/mod.ts";
 import type { FencingContext } from "./fencing_record.ts";
@@ -16,12 +15,15 @@ export interface StartupCheckConfig extends FencingContext {
   readonly watches: ArchiveWatches;
 }
 
-/** The archives to check. Since peer protocol 18, also the state of the caller, which has caught up. */
-type CheckRequest = string[] | { readonly targets: string[]; readonly basis: string };
+/** The archives to check, and the state of the caller, which has caught up. On the wire. */
+interface CheckRequest {
+  readonly targets: readonly string[];
+  readonly basis: string;
+}
 
 /**
  * Asks a node to check some archives. The response is true if it awaits a fence, and otherwise null if it lacks one of
- * them. Since peer protocol 17, which has false in place of null.
+ * them.
  */
 const checkKind = jsonKind<CheckRequest, boolean | null>("promotion_check", {
   isForMembers: true,
@@ -40,8 +42,7 @@ export class StartupCheck {
 
   constructor(config: StartupCheckConfig) {
     this.#config = config;
-    config.calls.handle(checkKind, config.metaGroup, async (request, options) => {
-      const { targets, basis } = Array.isArray(request) ? { targets: request, basis: "" } : request;
+    config.calls.handle(checkKind, config.metaGroup, async ({ targets, basis }, options) => {
       const watches = config.watches.current().filter(({ target }) => targets.includes(target));
       if (watches.length === 0) return null;
       const refresh = (): Promise<void> => config.control.refreshAccess(options);
@@ -87,21 +88,16 @@ export class StartupCheck {
     const targets = machine.state.archives.map(({ target }) => target)
       .filter((target) => !watches.current().some((watch) => watch.target === target));
     if (targets.length === 0) return;
-    const call = { kind: checkKind, group: this.#config.metaGroup };
     while (!signal.aborted) {
       const deadlineMs = clock.monotonicMs() + responseMsMax;
+      const question = { targets, basis: this.#basis };
+      const call = { kind: checkKind, group: this.#config.metaGroup, question };
       const asked = machine.state.members
         .filter(({ nodeId, role }) =>
           nodeId !== identity.nodeId && (role === "data" || role === "learner") &&
-          channel.isConnected(nodeId) && peerSupports(channel, nodeId, "timelines")
+          channel.isConnected(nodeId)
         )
-        .map(({ nodeId }) => {
-          // An older node is silent for as long as its archive hangs.
-          const isBounded = peerSupports(channel, nodeId, "boundedFencingCheck");
-          const question = isBounded ? { targets, basis: this.#basis } : targets;
-          return calls.atNode(nodeId, { ...call, question }, { deadlineMs })
-            .catch(() => isBounded ? "silent" : null);
-        });
+        .map(({ nodeId }) => calls.atNode(nodeId, call, { deadlineMs }).catch(() => "silent"));
       const responses = await untilStopped(Promise.all(asked), signal) ?? [];
       const isUnchecked = responses.includes("silent") && !responses.includes(false);
       if (!isUnchecked && !responses.includes(true)) break;

@@ -36,8 +36,6 @@ const periodMs = 30_000;
 /** Records a promotion, and looks for other primaries. */
 export class Succession {
   readonly #config: FencingContext;
-  /** The promotion that this node carried out. A cluster with an older member has no replicated record of it. */
-  #announced: TimelineParent | undefined;
   /** This node's last attempt to record the promotion from a timeline. */
   #recording: { readonly timeline: string; readonly failure?: string } | undefined;
   #polling: Promise<void> | undefined;
@@ -91,7 +89,6 @@ export class Succession {
   /** Records a promotion before the cluster accepts writes. Returns warnings. */
   async announce(parent: TimelineParent): Promise<readonly string[]> {
     const { clock, logger } = this.#config;
-    this.#announced = parent;
     // The primary of a switchover is fenced already, so its record need not prolong the pause.
     if (parent.cause !== "failover") return [];
     const failure = (): ArchiveError => new ArchiveError("store_unavailable", "No response");
@@ -189,7 +186,7 @@ export class Succession {
   /** The promotion that has made this cluster the primary. */
   get #parent(): TimelineParent | undefined {
     const { state, role } = this.#config.record;
-    const parent = state.standby?.parent ?? this.#announced;
+    const parent = state.standby?.parent;
     const isCurrent = role.ownsTimeline && parent?.timeline === state.standby?.past;
     return isCurrent ? parent : undefined;
   }

@@ -20,7 +20,6 @@ import {
 } from "../../../storage/mod.ts";
 import {
   type Configuration,
-  inheritedFeatures,
   isNamingKey,
   type MadeToken,
   nothingImported,
@@ -82,14 +81,10 @@ export async function readConfiguration(
     ? omissions
     : [`quotas, cluster settings and API tokens: ${whyMissing}`];
   const { quotas } = atTarget ?? nothingImported;
-  // A feature stays in use for good, so the newest snapshot has all of them.
-  const used = (newest ?? atTarget)?.features;
-  const features = inheritedFeatures.filter((name) => Array.isArray(used) && used.includes(name));
   const namingKey = (newest ?? atTarget)?.namingKey;
   return {
     settings: inheritedSettings(atTarget, newest),
     quotas,
-    ...features.length > 0 && { features },
     ...isNamingKey(namingKey) && { namingKey },
     tokens,
     version: (atTarget && target?.version) ?? 0,

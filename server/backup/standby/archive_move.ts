@@ -25,9 +25,8 @@ export async function followMovedArchive(
   end: number,
 ): Promise<string | undefined> {
   const { past: timeline, pendingLog, from, lastMove } = context.source;
-  const { features, config: { replica } } = context.node;
+  const { replica } = context.node.config;
   if (pendingLog !== undefined) return "a pending log is being replayed";
-  if (!features.isAvailable("lastArchiveMove")) return "all members must use peer protocol 18";
   try {
     if (!await hasTimelineRecord(store, timeline)) return `that archive lacks timeline ${timeline}`;
     const endMin = url === lastMove?.from ? Math.max(end, lastMove.end + 1) : end;

@@ -12,12 +12,8 @@ import { batchesOf } from "../../../storage/env/mod.ts";
 import { ArchiveError } from "../../../storage/mod.ts";
 import {
   type Configuration,
-  emptyAccess,
-  inheritedFeatures,
-  isConfirmed,
   type MetaCommand,
   nothingImported,
-  withImport,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { archivedSettings } from "../policy/inheritance.ts";
@@ -33,12 +29,6 @@ import type { StandbyNode } from "./standby_node.ts";
 /** The reason why a cluster without a configured token takes no API tokens. */
 export const noRootToken = "this cluster has no token from --access-token or " +
   "--access-token-file, so its operators would be locked out";
-
-/** What is not restored if a member is too old for an import. */
-export const notImported: readonly string[] = [
-  "quotas, cluster settings and API tokens: a member ran an older version",
-  neverArchived,
-];
 
 /** The final import has no later chance, so it retries briefly. */
 const finalRetryMs = 500;
@@ -61,19 +51,17 @@ export class ConfigurationImport {
 
   /** Imports the configuration of a standby. Returns `changed` if the archive has a new snapshot. */
   async update(position: number): Promise<"changed" | "unchanged"> {
-    if (!this.#canAllImport) return "unchanged";
     const archived = await this.#read(position, this.#cache);
     await this.#import(archived);
-    if (this.#node.features.isAvailable("tokenNaming")) await this.#inheritNamingKey(archived);
+    await this.#inheritNamingKey(archived);
     if (archived.tokenVersion === this.#newestSnapshotVersion) return "unchanged";
     this.#newestSnapshotVersion = archived.tokenVersion;
     return "changed";
   }
 
-  /** Makes the final import. Returns what was not restored; undefined if a member is too old for an import. */
-  async finish(position: number): Promise<readonly string[] | undefined> {
+  /** Makes the final import. Returns what was not restored. */
+  async finish(position: number): Promise<readonly string[]> {
     const { clock, source } = this.#context;
-    if (!this.#node.features.isAvailable("configurationImport")) return undefined;
     for (const endMs = clock.monotonicMs() + finalRetryMsMax;; await clock.sleep(finalRetryMs)) {
       try {
         return await this.#importAndReport(await this.#read(position));
@@ -89,20 +77,15 @@ export class ConfigurationImport {
 
   /** Imports a configuration, and returns the items in which the cluster still differs from it. */
   async #importAndReport(archived: ArchivedConfiguration): Promise<readonly string[]> {
-    const canAllImport = this.#canAllImport;
-    await (canAllImport ? this.#import(archived) : this.#importWithOlderCommands(archived));
+    await this.#import(archived);
+    await this.#inheritNamingKey(archived);
     const { access, settings } = this.#node.config.machine.state;
     const digests = new Set(access?.tokens.map(({ digest }) => digest));
     const sizes = new Map(access?.quotas.map(({ prefix, sizeBytesMax }) => [prefix, sizeBytesMax]));
     const values = new Map(Object.entries(settings));
     const local = "overridden on this cluster";
-    const refused = canAllImport
-      ? local
-      : `${local}, or its issuer is gone and a member that may run an older version was down`;
     return [
-      ...await this.#inheritFeatures(archived),
-      ...await this.#inheritNamingKey(archived),
-      ...tokenReport(archived.tokens.filter(({ digest }) => !digests.has(digest)), refused),
+      ...tokenReport(archived.tokens.filter(({ digest }) => !digests.has(digest)), local),
       ...archived.quotas.filter(({ prefix, sizeBytesMax }) => sizes.get(prefix) !== sizeBytesMax)
         .map(({ prefix }) => `the quota of ${JSON.stringify(prefix)}: ${local}`),
       ...Object.entries(archivedSettings(archived.settings)).filter(([name, value]) =>
@@ -113,34 +96,10 @@ export class ConfigurationImport {
     ];
   }
 
-  /** Enables the features that the archived cluster used, also while a member is down. Returns what it cannot enable. */
-  async #inheritFeatures({ features }: ArchivedConfiguration): Promise<readonly string[]> {
-    const omitted: string[] = [];
-    for (const feature of inheritedFeatures) {
-      if (!features?.includes(feature) || this.#node.features.isInUse(feature)) continue;
-      const older = this.#node.features.olderMember(feature);
-      if (older === undefined) await this.#commit({ kind: "feature", feature });
-      else omitted.push(`support for ${feature}: ${older} runs an older version`);
-    }
-    return omitted;
-  }
-
-  /** Gives unnamed tokens the IDs that own the archived leases and idempotency records. Returns why it cannot. */
-  async #inheritNamingKey({ namingKey: key }: ArchivedConfiguration): Promise<readonly string[]> {
-    if (key === undefined || key === this.#node.config.machine.state.namingKey) return [];
-    const older = this.#node.features.olderMember("tokenNaming");
-    if (older !== undefined) return [`the IDs of unnamed tokens: ${older} runs an older version`];
+  /** Gives unnamed tokens the IDs that own the archived leases and idempotency records. */
+  async #inheritNamingKey({ namingKey: key }: ArchivedConfiguration): Promise<void> {
+    if (key === undefined || key === this.#node.config.machine.state.namingKey) return;
     await this.#commit({ kind: "naming_key", key, isInherited: true });
-    return [];
-  }
-
-  /** The first `import` command waits for absent members, which may be older. Later ones carry revocations, and do not. */
-  get #canAllImport(): boolean {
-    const { config, features } = this.#node;
-    return features.isInUse("configurationImport") ||
-      config.machine.state.members.every(({ nodeId, isExpected }) =>
-        isExpected || isConfirmed(config, nodeId, "configurationImport")
-      );
   }
 
   #read(to: number, cache?: Map<string, Configuration>): Promise<ArchivedConfiguration> {
@@ -174,33 +133,6 @@ export class ConfigurationImport {
     for (const tokens of changed.length === 0 ? [[]] : batches) {
       const configuration = { version, tokenVersion, settings, quotas, tokens, removedIds };
       await this.#commit({ kind: "import", configuration });
-    }
-  }
-
-  /** Makes the first and only import with commands of peer protocol 13, which an absent older member can apply. */
-  async #importWithOlderCommands(archived: ArchivedConfiguration): Promise<void> {
-    const { settings, access = emptyAccess } = this.#node.config.machine.state;
-    if (this.#node.replay === undefined) return;
-    const merged = withImport({ settings, access, imported: nothingImported }, {
-      ...archived,
-      removedIds: [],
-    });
-    const values = new Map(Object.entries(settings));
-    const changed = Object.entries(merged.settings).filter(([name, value]) =>
-      values.get(name) !== value
-    );
-    if (changed.length > 0) {
-      await this.#commit({ kind: "set", settings: Object.fromEntries(changed) });
-    }
-    for (const quota of merged.access.quotas) {
-      if (access.quotas.some(({ prefix }) => prefix === quota.prefix)) continue;
-      await this.#commit({ kind: "access", change: { step: "quota", ...quota } });
-    }
-    // A token is accepted only after its issuer.
-    const tokens = merged.access.tokens.filter((token) => !access.tokens.includes(token))
-      .sort((left, right) => left.makers.length - right.makers.length);
-    for (const token of tokens) {
-      await this.#commit({ kind: "access", change: { step: "create", token } });
     }
   }
 

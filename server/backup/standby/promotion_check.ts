@@ -28,12 +28,7 @@ import {
   successorsOf,
   withPendingLog,
 } from "../../../storage/mod.ts";
-import type {
-  FeatureGate,
-  Refusal,
-  ReplayTarget,
-  StandbyState,
-} from "../../../sharding/backup/mod.ts";
+import type { Refusal, ReplayTarget, StandbyState } from "../../../sharding/backup/mod.ts";
 import { abortableStore, withCallTimeout } from "../abortable_store.ts";
 import { runScratchJob } from "../scratch_job.ts";
 import type { ReplayPosition } from "./shard_imports.ts";
@@ -42,9 +37,7 @@ import { timelineEnd, writtenEnd } from "./timeline_end.ts";
 
 /** The promotion to check. */
 export interface CheckRequest {
-  readonly node: Pick<StandbyNode, "storeOf"> & {
-    readonly features: Pick<FeatureGate, "isAvailable">;
-  };
+  readonly node: Pick<StandbyNode, "storeOf">;
   /** The archive itself, not a view with a pending log. */
   readonly store: ObjectStore;
   readonly scratch: Scratch;
@@ -231,13 +224,11 @@ class PromotionCheck {
 
   /** Returns the name of the pending log that the promotion would read, and the logs that it would not. */
   async #choosePendingLog(): Promise<{ name?: string; unusable: readonly PendingLog[] }> {
-    const { standby: { past, pendingLog, until }, replayed, node } = this.#request;
+    const { standby: { past, pendingLog, until }, replayed } = this.#request;
     if (until !== undefined) return { name: pendingLog, unusable: [] };
     const { selected, ambiguous } = await selectPendingLogs(this.#store, { timeline: past });
-    // A member that is down does not rule out a pending log, because writes would be lost. An older one must then be upgraded.
-    const readsPendingLog = node.features.isAvailable("configurationImport");
     // Beyond a log's base, the standby may have replayed the writes of a clone.
-    this.#nextLog = pendingLog === undefined && readsPendingLog
+    this.#nextLog = pendingLog === undefined
       ? selected.find(({ base }) => replayed.target <= base)
       : undefined;
     const name = this.#nextLog?.name ?? pendingLog;

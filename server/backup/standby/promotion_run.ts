@@ -3,7 +3,8 @@
  *
  * A failover has a `Promotion` in the stored state. The worker refuses it if the check finds a loss that was not
  * forced, and stores its decision before any shard is released. A switchover has no such entry, and neither has a
- * failover while a member is below peer protocol 16. Those cannot be refused any more, so a loss is only reported.
+ * failover that an earlier release has requested without one. Those cannot be refused any more, so a loss is only
+ * reported.
  *
  * @module
  */
@@ -67,7 +68,7 @@ export class PromotionRun {
       hasAdvanced = await this.#replay(standby, replayed);
     } catch (error) {
       // An election says nothing about the archive, and must not cut a forced promotion short.
-      const isElection = error instanceof ShardError && error.code !== "upgrading";
+      const isElection = error instanceof ShardError;
       const mayGiveUp = error instanceof ArchiveError || (promotion !== undefined && !isElection);
       if (!mayGiveUp || this.#context.signal.aborted) throw error;
       if (++this.#failureCount >= failureCountMax) {

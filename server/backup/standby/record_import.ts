@@ -54,7 +54,6 @@ export async function importRecords(
   { from, imports }: { readonly from: number; readonly imports: ShardImports },
 ): Promise<void> {
   const { scratch, clock, signal } = context;
-  if (!await enableRecords(context)) return;
   const coverage = await coverageAfter(context, route, from);
   using merge = await runScratchJob(() => mergeIdempotencyRecords(route.steps, { scratch, clock }));
   let lastKey = coverageKey;
@@ -74,7 +73,7 @@ export async function importRecords(
     }
     lastKey = key;
   }
-  const value = Uint8Array.of(...markerHead, ...encodeCoverage(coverage));
+  const value = Uint8Array.of(...markerHead, ...encodeCoverage(coverage, route.reached));
   await imports.add({
     ...importedName(markerKey),
     version: route.reached,
@@ -89,8 +88,6 @@ export async function chooseRetryScope(
   { position, now }: { readonly position: number; readonly now: number },
 ): Promise<void> {
   const { node, signal } = context;
-  // Without the feature, the cluster has never been a primary, so no client knows its initial scope.
-  if (!await enableRecords(context)) return;
   const { from = position, scope } = await markerAt(context, position) ?? {};
   const isComplete = from <= Math.max(position - requestMemoryMicros, scope?.since ?? 0);
   // Clients retry for half of a record's life. With a clock further ahead, records would expire too early here.
@@ -100,12 +97,6 @@ export async function chooseRetryScope(
     ? { since: 0, ...scope }
     : { id, since: now, ...scope && { previous: scope.id } };
   await node.commit({ kind: "retry_scope", scope: chosen }, signal);
-}
-
-/** Returns false while a member may run a release that cannot import records. */
-async function enableRecords({ node, signal }: ReplayContext): Promise<boolean> {
-  // A former primary must replace its scope even while a member is down. It already requires the same protocol.
-  return node.features.isInUse("timelines") || await node.tryEnable("retryScopes", signal);
 }
 
 /** Returns the standby's coverage once it has imported a route. */

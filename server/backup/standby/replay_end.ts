@@ -11,10 +11,9 @@ import type { TimelineParent } from "../../../storage/mod.ts";
 import { endText, type NewTimeline, type StandbyState } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { newTimelineName } from "../archiving/log_shipping.ts";
-import { ConfigurationImport, notImported } from "./configuration_import.ts";
+import { ConfigurationImport } from "./configuration_import.ts";
 import { lostWrites, stillWritingWarning } from "./promotion_check.ts";
 import type { ReplayContext } from "./replay_context.ts";
-import { whyNoTimelines } from "./role_changes.ts";
 import type { Released } from "./shard_release.ts";
 import { laterEnd } from "./timeline_end.ts";
 
@@ -46,7 +45,7 @@ export async function storeReplayEnd(
     timeline = await prepareTimeline(context, parent);
   }
   const reason = endText("the cluster no longer follows an archive", warnings);
-  const notRestored = lost.length === 0 ? omitted : [...lost, ...omitted ?? notImported];
+  const notRestored = [...lost, ...omitted];
   const change = { step: "end", reason, notRestored, timeline } as const;
   await node.commit({ kind: "standby", change }, signal);
 }
@@ -80,16 +79,14 @@ function parentOf(
   };
 }
 
-/** Names the new timeline in each archive. If a member may be too old, the archiver begins one without a parent. */
+/** Names the new timeline in each archive. */
 async function prepareTimeline(
-  { node, source, clock, signal }: ReplayContext,
+  { node, source, clock }: ReplayContext,
   parent: TimelineParent,
-): Promise<NewTimeline | undefined> {
+): Promise<NewTimeline> {
   const { config } = node;
   const deadlineMs = clock.monotonicMs() + prepareMsMax;
   const targets = await config.archives.prepareForPromotion(source.from, { deadlineMs });
-  if (whyNoTimelines(node) !== undefined) return undefined;
-  await node.tryEnable("timelines", signal);
   const archives = targets.map((target) => (
     { target, past: newTimelineName(parent.promotedAt, config.random) }
   ));

@@ -5,14 +5,8 @@
  * @module
  */
 import type { Deadline } from "../../../storage/env/mod.ts";
-import type { Feature } from "../../../consensus/mod.ts";
 import { ArchiveError } from "../../../storage/mod.ts";
-import {
-  type AdminOutcome,
-  type FollowRequest,
-  refused,
-  whyUnavailable,
-} from "../../../sharding/backup/mod.ts";
+import { type AdminOutcome, type FollowRequest, refused } from "../../../sharding/backup/mod.ts";
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
 import { noRootToken } from "./configuration_import.ts";
 import { catchUp } from "./shard_imports.ts";
@@ -28,18 +22,17 @@ export async function startReplay(
   const { open, disk, directory, shards } = node.config;
   const { from, delayMs = 0, renewsTtl, withTokens } = request;
   if (open === undefined) return refused("unsupported", "This node cannot open archives");
-  const refusal = await requireEmpty(node, options) ?? requireSupport(node, request);
+  const refusal = await requireEmpty(node, options);
   if (refusal !== undefined) return refusal;
+  if (withTokens && node.config.hasRootToken !== true) {
+    return refused("no_root_token", `API tokens cannot be restored: ${noRootToken}`);
+  }
   try {
     const archive = await open(from);
     const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
     const found = await findSource(archive, { ...request, freeBytes });
     if ("reason" in found) return refused(found.code, found.reason);
     const { notRestored, ...source } = found;
-    if (source.pendingLog !== undefined) {
-      const older = requireFeature(node, "configurationImport", "cannot read a pending log");
-      if (older !== undefined) return older;
-    }
     let stored: FollowRequest = { from, delayMs, ...source, ...withTokens && { withTokens } };
     if (renewsTtl && source.until !== undefined) {
       // The cluster will start above the archive's versions, which may be ahead of the clock.
@@ -79,27 +72,4 @@ async function requireEmpty(
   const reason =
     "The cluster has or had keys: only a new cluster can load its data from an archive";
   return refused("not_empty", reason);
-}
-
-/** Returns a refusal unless the members can do what the request asks for. */
-function requireSupport(
-  node: StandbyNode,
-  { renewsTtl, withTokens }: ReplayRequest,
-): AdminOutcome | undefined {
-  if (withTokens && node.config.hasRootToken !== true) {
-    return refused("no_root_token", `API tokens cannot be restored: ${noRootToken}`);
-  }
-  // Each of these features is newer than the next, and so implies it.
-  if (withTokens) return requireFeature(node, "configurationImport", "cannot restore API tokens");
-  if (renewsTtl) return requireFeature(node, "ttlRenewal", "cannot renew TTLs");
-  return requireFeature(node, "archives", "does not support archives");
-}
-
-function requireFeature(
-  { config }: StandbyNode,
-  feature: Feature,
-  lack: string,
-): AdminOutcome | undefined {
-  const older = whyUnavailable(config, feature);
-  return older === undefined ? undefined : refused("older_version", `${older}, which ${lack}`);
 }

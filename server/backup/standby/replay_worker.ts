@@ -22,7 +22,6 @@ import { ReplayStatus, type WorkerReport } from "./replay_status.ts";
 import type { StandbyNode } from "./standby_node.ts";
 
 const reportKind = jsonKind<null, WorkerReport>("standby");
-/** Since peer protocol 16. */
 const hurryKind = jsonKind<null, void>("standby_hurry");
 
 const retryMsMin = 1_000;

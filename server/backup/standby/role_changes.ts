@@ -1,42 +1,19 @@
 /**
  * The commits with which a standby changes what it follows: a former primary's shards begin to replay, or the cluster
- * moves to another timeline. Both need the feature `timelines` of peer protocol 17.
+ * moves to another timeline.
  *
  * @module
  */
 import {
-  featureRefusal,
-  type GateSources,
   isFollowing,
-  isInUse,
-  type MetaCommand,
   type NextTimeline,
   offerOf,
   runWhenAdmitted,
   shardCallMsMax,
   ShardError,
-  whyUnconfirmed,
 } from "../../../sharding/backup/mod.ts";
 import type { ReplayContext } from "./replay_context.ts";
 import { catchUp } from "./shard_imports.ts";
-import type { StandbyNode } from "./standby_node.ts";
-
-/** Records the use of the feature. Returns the reason if a member is known to be too old for it. */
-export async function enableTimelines(
-  sources: GateSources,
-  commit: (command: MetaCommand) => Promise<void>,
-): Promise<string | undefined> {
-  if (isInUse(sources, "timelines")) return undefined;
-  const refusal = featureRefusal(sources, "timelines");
-  if (refusal === undefined) await commit({ kind: "feature", feature: "timelines" });
-  return refusal;
-}
-
-/** Returns why the feature `timelines` cannot be used yet. A member that is down may be too old for it. */
-export function whyNoTimelines({ config }: StandbyNode): string | undefined {
-  const reason = isInUse(config, "timelines") ? undefined : whyUnconfirmed(config, "timelines");
-  return reason && `Following a new timeline needs peer protocol 17, and ${reason}`;
-}
 
 /** Stores the timeline that the worker's next attempt replays. @throws {ShardError} */
 export async function followTimeline(
@@ -44,9 +21,6 @@ export async function followTimeline(
   next: NextTimeline,
   position: number,
 ): Promise<void> {
-  const older = whyNoTimelines(node);
-  if (older !== undefined) throw new ShardError("upgrading", older);
-  await node.tryEnable("timelines", signal);
   await node.commit({ kind: "follow_timeline", parent: source.past, position, next }, signal);
 }
 

@@ -98,11 +98,10 @@ export class ShardImports {
     }
   }
 
-  /** Makes the shards keep history and maintain indexes from their current position on, if all members can. */
+  /** Makes the shards keep history and maintain indexes from their current position on. */
   async enableHistory(): Promise<void> {
-    const { node, shards, signal } = this.#context;
+    const { shards } = this.#context;
     if (this.historyFrom !== undefined) return;
-    if (!this.shardsKeepHistory && !await node.tryEnable("standbyHistory", signal)) return;
     await this.readPosition();
     const positions = shards.flatMap(({ replica }) => replica.following ?? []);
     this.historyFrom = Math.max(0, ...positions.map((one) => one.historyFrom ?? one.target));

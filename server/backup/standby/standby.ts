@@ -16,7 +16,7 @@ import {
   ShardError,
   type StandbyState,
 } from "../../../sharding/backup/mod.ts";
-import { notImported } from "./configuration_import.ts";
+import { notImported } from "../../legacy/backup/replay_report.ts";
 import { Registration } from "./registration.ts";
 import { hurryMs } from "./replay_pace.ts";
 import { startReplay } from "./replay_start.ts";
@@ -148,7 +148,7 @@ export class Standby {
 
   /** Requests a promotion, unless it would lose archived writes. The worker may still refuse: see {@linkcode ended}. */
   promote(request: PromotionOptions & Deadline): Promise<PromotionOutcome> {
-    return requestPromotion(this.node, request, this.reach.bind(this));
+    return requestPromotion(this.node, request);
   }
 
   /** Pauses the replay, and waits for a step in progress to end, as far as the deadline allows. */

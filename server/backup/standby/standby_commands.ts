@@ -2,8 +2,6 @@
  * An operator's commands to a standby, on the node that receives them. They check the request and store it in the meta
  * group, where the worker finds it. All of them throw `ShardError` without a majority.
  *
- * While a member may be below peer protocol 16, the standby cannot be paused, and a promotion can have no target.
- *
  * @module
  */
 import type { Deadline } from "../../../storage/env/mod.ts";
@@ -19,11 +17,10 @@ import {
   type ReplayTarget,
   type StandbyControlChange,
   type StandbyState,
-  whyUnavailable,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { versionOfWallTime } from "../restore/archived_offsets.ts";
-import { type Assessment, assessPromotion, exactTime, refusalOf } from "./promotion_check.ts";
+import { type Assessment, assessPromotion, refusalOf } from "./promotion_check.ts";
 import { describeEffects, noNotices, type Notices, watchPrimary } from "./promotion_notices.ts";
 import { replayPosition } from "./shard_imports.ts";
 import type { StandbyNode } from "./standby_node.ts";
@@ -61,9 +58,6 @@ export type PromotionOutcome = AdminOutcome & {
   readonly plan?: PromotionPlan;
 };
 
-/** Waits until the replay has reached a version or the deadline, and returns its position. */
-type Reach = (version: number, options: Deadline) => Promise<number>;
-
 /** The directory for a promotion check. Cleanup removes only the names that `own_files.ts` lists. */
 const scratchFolder = "drill";
 const notStarted: Refusal = {
@@ -79,9 +73,7 @@ export async function changeStandby(
 ): Promise<AdminOutcome> {
   const { control } = node.config;
   await control.refreshAccess(options);
-  const refusal = node.state === undefined ? notFollowing(node) : olderMemberRefusal(node);
-  if (refusal !== undefined) return refusedBy(refusal);
-  await node.features.enable("standbyControl", options.deadlineMs);
+  if (node.state === undefined) return refusedBy(notFollowing(node));
   const outcome = await node.propose({ kind: "standby_control", change }, options);
   await control.refreshAccess(options);
   return outcome;
@@ -105,9 +97,8 @@ export async function planPromotion(
 export async function requestPromotion(
   node: StandbyNode,
   request: PromotionOptions & Deadline,
-  reach: Reach,
 ): Promise<PromotionOutcome> {
-  const { to, force: isForced = false, rehearsal, serveEtcd, deadlineMs } = request;
+  const { force: isForced = false, rehearsal, serveEtcd, deadlineMs } = request;
   await node.config.control.refreshAccess({ deadlineMs });
   const number = (node.state?.promotion?.number ?? 0) + 1;
   const plan = await checkPromotion(node, request);
@@ -116,23 +107,10 @@ export async function requestPromotion(
   if ("code" in plan) return refusedBy(plan);
   if (plan.refusal !== undefined) return refusedBy(plan.refusal);
   const { target, reaches, warnings } = plan;
-  const isPlain = !rehearsal && typeof to !== "object" && state && target === defaultTarget(state);
-  if (isPlain && olderMemberRefusal(node) !== undefined) {
-    // Older members know only a promotion that the worker cannot refuse, so the replay must succeed first.
-    const goal = plan.pendingLog?.base ?? reaches;
-    const halfTime = { deadlineMs: (node.config.clock.monotonicMs() + deadlineMs) / 2 };
-    if (!isForced && await reach(goal, halfTime) < goal) {
-      const reason = `The standby has not yet replayed up to ${exactTime(goal)}`;
-      return refused("changing", `${reason}: try again, or use --force`);
-    }
-    const command = { kind: "standby", change: { step: "promote" } } as const;
-    return { ...await node.propose(command, { deadlineMs }), plan };
-  }
-  let stored: PromotionRequest = { number, target, reaches, isForced, warnings };
-  if (rehearsal) {
-    await node.features.enable("timelines", deadlineMs);
-    stored = { ...stored, isRehearsal: true, ...serveEtcd && { servesEtcd: true } };
-  }
+  const stored: PromotionRequest = {
+    ...{ number, target, reaches, isForced, warnings },
+    ...rehearsal && { isRehearsal: true, ...serveEtcd && { servesEtcd: true } },
+  };
   const outcome = await changeStandby(node, { step: "promote", request: stored }, { deadlineMs });
   return { ...outcome, number, plan };
 }
@@ -167,10 +145,6 @@ async function checkPromotion(
   if (standby === undefined) return notFollowing(node);
   const replayed = standby.isEnding ? undefined : await replayPosition(config, { deadlineMs });
   if (replayed === undefined) return beingPromoted;
-  const older = rehearsal && whyUnavailable(config, "timelines");
-  if (older) {
-    return { code: "older_version", reason: `A rehearsal needs peer protocol 17, and ${older}` };
-  }
   const target = await resolveReplayTarget(node, standby, to);
   if (typeof target === "object") return target;
   const store = node.storeOf(standby.from);
@@ -199,8 +173,6 @@ async function resolveReplayTarget(
   if (standby.until !== undefined) {
     return { code: "invalid", reason: "The cluster is being restored, to a target of its own" };
   }
-  const older = olderMemberRefusal(node);
-  if (older !== undefined) return older;
   if (to === "latest") return to;
   if (to.isTime !== true) return to.micros;
   try {
@@ -217,13 +189,6 @@ async function resolveReplayTarget(
 
 function notFollowing({ isStarting }: StandbyNode): Refusal {
   return isStarting ? notStarted : notStandby;
-}
-
-function olderMemberRefusal({ config }: StandbyNode): Refusal | undefined {
-  const older = whyUnavailable(config, "standbyControl");
-  if (older === undefined) return undefined;
-  const reason = `A pause, a new delay and a target need all members on a newer version: ${older}`;
-  return { code: "older_version", reason };
 }
 
 function refusedBy({ code, reason }: Refusal): AdminOutcome {

@@ -4,13 +4,11 @@
  *
  * @module
  */
-import type { Feature } from "../../../consensus/mod.ts";
 import { type Deadline, Semaphore } from "../../../storage/env/mod.ts";
 import type { ObjectStore, TimelineParent } from "../../../storage/mod.ts";
 import {
   type AdminOutcome,
   type ClusterRole,
-  FeatureGate,
   type GroupView,
   type MetaCommand,
   type ReplayedData,
@@ -69,7 +67,6 @@ const commitMsMax = 30_000;
 /** Reads and changes the replicated state of a standby. */
 export class StandbyNode {
   readonly config: StandbyConfig;
-  readonly features: FeatureGate;
   /** Aborted when the node shuts down. */
   readonly stopping: AbortSignal;
   /** This node's `--delay`, until `startup_delay.ts` has stored it. Then 0. */
@@ -81,7 +78,6 @@ export class StandbyNode {
 
   constructor(config: StandbyConfig, stopping: AbortSignal) {
     this.config = config;
-    this.features = new FeatureGate(config, config.control);
     this.stopping = stopping;
     this.delayMsMin = config.follow?.delayMs ?? 0;
   }
@@ -152,12 +148,5 @@ export class StandbyNode {
       await this.propose(command, { ...options, signal });
       await this.config.control.refreshAccess(options);
     });
-  }
-
-  /** Records the use of a protocol feature. Returns false if a member may lack it. @throws {ShardError} */
-  async tryEnable(feature: Feature, signal: AbortSignal): Promise<boolean> {
-    if (!this.features.isAvailable(feature)) return false;
-    if (!this.features.isInUse(feature)) await this.commit({ kind: "feature", feature }, signal);
-    return true;
   }
 }

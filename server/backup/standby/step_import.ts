@@ -14,17 +14,11 @@
  *
  * @module
  */
-import type { Feature } from "../../../consensus/mod.ts";
 import {
   type Catalog,
   emptyCatalog,
   type FetchedRoute,
   getTimelineRecord,
-  hasArrayPathIndexes,
-  hasCompoundUnique,
-  hasExactIndexes,
-  hasLinks,
-  hasWholeValueIndexes,
   isBaseBackup,
   type RetentionRule,
   timelineOf,
@@ -41,7 +35,6 @@ import {
   type RetentionTerm,
   runWhenAdmitted,
   shardCallMsMax,
-  ShardError,
   shortened,
   treeKeyOf,
   userKeyOf,
@@ -163,16 +156,10 @@ export class StepImport {
 
   /** Returns the catalog at the end of a route, with only its new drops; undefined if the catalog does not change. */
   #catalogAfter({ steps, changes }: FetchedRoute, from: number): Catalog | undefined {
-    const { node, shards } = this.#context;
+    const { shards } = this.#context;
     const replacesAll = isBaseBackup(steps[0].fetched.segment);
     const hasCatalog = shards.some(({ replica }) => replica.horizons.catalog !== undefined);
     if (changes === undefined && !(replacesAll && hasCatalog)) return undefined;
-    const [feature, title] = newestFeatureIn(changes);
-    const older = node.features.olderMember(feature);
-    if (older !== undefined) {
-      const reason = `${older} runs an older version, which does not support ${title}`;
-      throw new ShardError("upgrading", `Cannot continue: ${reason}`);
-    }
     // An interrupted attempt may have imported declarations above `from`.
     const { declarations = [] } = this.#imports.catalogs[0];
     const before = replacesAll ? [] : declarations.filter(({ version }) => version <= from);
@@ -225,15 +212,4 @@ function startOfLogTail(steps: FetchedRoute["steps"], sizeBytesMax: number): num
     for (const table of runs.flat()) sizeBytes += table.sizeBytes;
   }
   return 0;
-}
-
-/** Returns the protocol feature that members need to apply some catalog changes, and its description. */
-function newestFeatureIn(changes: FetchedRoute["changes"]): readonly [Feature, string] {
-  if (hasWholeValueIndexes(changes)) return ["wholeValues", "indexes on whole values"];
-  if (hasArrayPathIndexes(changes)) {
-    return ["arrayPaths", "indexes with array positions or paired fields"];
-  }
-  if (hasCompoundUnique(changes)) return ["compoundUnique", "unique indexes with several fields"];
-  if (hasExactIndexes(changes)) return ["exactJson", "links or indexes with exact numbers"];
-  return hasLinks(changes) ? ["links", "links"] : ["catalog", "indexes and partitions"];
 }

@@ -15,7 +15,6 @@ import {
   type SwitchoverState,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
-import { enableTimelines } from "../standby/role_changes.ts";
 import type { StandbyNode } from "../standby/standby_node.ts";
 import { SwitchoverError } from "./switchover_steps.ts";
 
@@ -60,8 +59,6 @@ export class Rejoin {
       const message = "VACUUM has run since the switchover: create a new standby instead";
       throw new SwitchoverError("vacuumed", message);
     }
-    const older = await enableTimelines(this.#node.config, this.#commit);
-    if (older !== undefined) throw new SwitchoverError("older_version", older);
     await this.#commit({ kind: "rejoin", id: switchover.id, next });
   }
 

@@ -13,9 +13,6 @@ import {
   type ArchiveState,
   commitWriteFence,
   endWarningsOf,
-  featureRefusal,
-  type GateSources,
-  isInUse,
   jsonKind,
   lastSwitchoverId,
   type MetaCommand,
@@ -30,7 +27,6 @@ import {
   type WriteFence,
 } from "../../../sharding/backup/mod.ts";
 import type { ArchiveAdmin } from "../archiving/archives.ts";
-import { enableTimelines } from "../standby/role_changes.ts";
 import { catchUp } from "../standby/shard_imports.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 import { Rejoin } from "./rejoin.ts";
@@ -45,10 +41,13 @@ import {
 } from "./switchover_steps.ts";
 import type { ArchivingNode } from "../archiving/archive_context.ts";
 
-type NodeParts = Pick<ArchivingNode, "metaGroup" | "control" | "calls" | "clock" | "leaders">;
+type NodeParts = Pick<
+  ArchivingNode,
+  "identity" | "machine" | "metaGroup" | "control" | "calls" | "clock" | "leaders"
+>;
 
 /** Dependencies of a {@linkcode Switchover}. */
-export type SwitchoverConfig = GateSources & NodeParts & {
+export type SwitchoverConfig = NodeParts & {
   /** True if this node has an `--archive`. */
   readonly hasOwnArchive: boolean;
   readonly archives: ArchiveAdmin;
@@ -179,12 +178,12 @@ export class Switchover implements SwitchoverPeer {
       requiresToken: hasRootToken || access?.isClosed === true,
       hasArchive: archiveUrls.length > 0,
       indexCount: catalog?.indexes.length ?? 0,
-      keepsHistory: featureRefusal(this.#config, "standbyHistory") === undefined,
+      keepsHistory: true,
       hasLinks: hasLinks(catalog),
       archivedVersion: null,
       archives: archiveUrls,
       lastId: lastSwitchoverId(this.#state),
-      followsTimelines: featureRefusal(this.#config, "timelines") === undefined,
+      followsTimelines: true,
       versionCeiling: null,
       readiness: null,
       isRehearsal: roleOf(this.#state).role === "rehearsal",
@@ -205,19 +204,6 @@ export class Switchover implements SwitchoverPeer {
   #checkPrimary(): void {
     const obstacle = switchoverObstacle(this.#state);
     if (obstacle !== undefined) throw new SwitchoverError(obstacle.code, obstacle.reason);
-    this.#checkMembers();
-  }
-
-  #checkMembers(): void {
-    const message = featureRefusal(this.#config, "switchover");
-    if (message !== undefined) throw new SwitchoverError("older_version", message);
-  }
-
-  /** Records that the cluster has commands which older nodes cannot apply. */
-  async #enable(options: Deadline): Promise<void> {
-    if (isInUse(this.#config, "switchover")) return;
-    this.#checkMembers();
-    await this.#commit({ kind: "feature", feature: "switchover" }, options);
   }
 
   /** Records the switchover, fences all shards, and archives the last commit. */
@@ -226,7 +212,6 @@ export class Switchover implements SwitchoverPeer {
     options: Deadline,
   ): Promise<void> {
     if (this.#state.switchover?.id !== id) this.#requireTimeline(timeline);
-    await this.#enable(options);
     const target = { successor, standbyId, timeline, ...archive && { archive } };
     await this.#change({ id, phase: "fencing", target }, options);
     const begun = this.#state.switchover;
@@ -240,7 +225,6 @@ export class Switchover implements SwitchoverPeer {
     { id, force }: Extract<PrimaryStep, { step: "abort" }>,
     options: Deadline,
   ): Promise<void> {
-    await this.#enable(options);
     await this.#change({ id, phase: "aborting", force }, options);
     await this.#setFences({ id, successor: "" }, options);
     await this.#change({ id, phase: "aborted" }, options);
@@ -317,24 +301,18 @@ export class Switchover implements SwitchoverPeer {
   async #runOnStandby(step: StandbyStep, options: Deadline): Promise<void> {
     const standby = this.#standbyStatus;
     if (standby === null) throw new SwitchoverError("no_standby", "The cluster is not a standby");
-    this.#checkMembers();
     if (step.step === "wait") return await this.#awaitReplay(step.version, options);
     if (step.step === "prepare" && standby.state !== "following") {
       throw new SwitchoverError("promoted", "The standby has been promoted");
     }
-    await this.#enable(options);
     if (step.step === "cancel") {
       return await this.#commit({ kind: "takeover", step: "cancel", id: step.id }, options);
     }
-    const olderMember = await enableTimelines(
-      this.#config,
-      (command) => this.#commit(command, options),
-    );
     if (step.step === "prepare") return await this.#checkIndexes(options);
-    // The remaining step is `promote`. Members before peer protocol 17 cannot apply its `primary` field.
+    // The remaining step is `promote`.
     await this.#awaitReplay(step.version, options);
     const { id, timeline = standby.timeline, versionCeiling = 0 } = step;
-    const primary = olderMember === undefined ? { timeline, versionCeiling } : undefined;
+    const primary = { timeline, versionCeiling };
     await this.#commit({ kind: "takeover", step: "promote", id, primary }, options);
     await this.#waitBriefly(() => this.#standbyStatus?.state !== "promoting", options);
   }
@@ -346,9 +324,8 @@ export class Switchover implements SwitchoverPeer {
     while (!isDone() && clock.monotonicMs() < endMs) await clock.sleep(settleCheckMs);
   }
 
-  /** Keeps the pause from including a backfill. Below peer protocol 17, indexes are built only at the promotion. */
+  /** Keeps the pause from including a backfill. */
   async #checkIndexes(options: Deadline): Promise<void> {
-    if (featureRefusal(this.#config, "standbyHistory") !== undefined) return;
     await catchUp(this.#node.config, options);
     const catalogs = this.#node.config.shards.flatMap(({ replica }) =>
       replica.horizons.catalog ?? []

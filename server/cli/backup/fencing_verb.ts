@@ -60,10 +60,7 @@ async function printState(
   fencing: Record<string, unknown>,
   { output }: ServerVerbOptions,
 ): Promise<void> {
-  const { state, successor, promotedAt, branchedAt, otherPrimaries, local } = fencing;
-  if (local === true) {
-    io.writeError("warning: a member runs an older version, so this applies to one node only\n");
-  }
+  const { state, successor, promotedAt, branchedAt, otherPrimaries } = fencing;
   if (output === "json") return await printJson(io, fencing);
   await printPairs(io, [
     ["state", state === "none" ? "not fenced" : state],

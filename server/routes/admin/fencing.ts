@@ -23,7 +23,6 @@ const fencingSchema = objectSchema("Fencing", {
   promotedAt: nullable(time),
   branchedAt: described(nullable(time), "The successor has this cluster's writes up to this time"),
   otherPrimaries: described(listSchema({ type: "string" }), "Clusters that accept writes too"),
-  local: described("boolean", "True if an older member keeps the state from being replicated"),
 });
 
 export const pageSchema = objectSchema("DivergedWrites", {
@@ -107,7 +106,7 @@ async function answerFencing(
   exchange: MainExchange<TypeOf<typeof fencingSchema>>,
 ): Promise<Response> {
   const options = { deadlineMs: exchange.deadlineMs };
-  const { failover, rivals, isLocal } = await fencingOf(exchange).currentView(options);
+  const { failover, rivals } = await fencingOf(exchange).currentView(options);
   const timeOrNull = (version = 0): string | null => version === 0 ? null : timeText(version);
   return exchange.answerObject({
     state: failover?.outcome ?? "none",
@@ -115,7 +114,6 @@ async function answerFencing(
     promotedAt: timeOrNull(failover?.promotedAt),
     branchedAt: timeOrNull(failover?.version),
     otherPrimaries: rivals.map(({ name }) => name),
-    local: isLocal,
   });
 }
 

@@ -274,12 +274,7 @@ async function startPromotion(
     parameters: {},
     async run(onProgress) {
       const view = await standby.ended(onProgress, number);
-      const result = { ...standbyObject(view), notes: plan?.notes ?? [] };
-      if (number !== undefined || plan === undefined) return result;
-      // The replicated state has no record of the check while a member may be older.
-      const notRestored = [...new Set([...plan.leftBehind, ...view.notRestored ?? []])];
-      const warnings = [...endWarningsOf(view.end), ...plan.warnings];
-      return { ...result, notRestored, warnings };
+      return { ...standbyObject(view), notes: plan?.notes ?? [] };
     },
   });
 }

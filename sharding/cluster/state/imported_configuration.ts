@@ -21,16 +21,13 @@ export interface Configuration {
   readonly settings: ClusterSettings;
   readonly quotas: readonly Quota[];
   readonly tokens: readonly MadeToken[];
-  /** Those of {@linkcode inheritedFeatures} that were in use. Absent for none, and in archives of earlier releases. */
+  /** Only in snapshots, for a standby or a restore of release 0.6.0. */
   readonly features?: readonly string[];
   /** See `MetaState`. Absent in archives of earlier releases. */
   readonly namingKey?: string;
   /** Only in snapshots, since release 0.5.0. An import carries it as the setting `policyHandover`. */
   readonly backupPolicy?: PolicyHandover;
 }
-
-/** The gated features that a cluster takes over with the data of an archive (`feature_table.ts`). */
-export const inheritedFeatures = ["leases", "patches", "jobs", "jobReruns"] as const;
 
 /** The result of all imports so far. */
 export interface ImportedConfiguration extends Omit<Configuration, "tokens"> {
