@@ -31,7 +31,6 @@ export function startMaintenanceTasks(
   opened: AsyncDisposableStack,
 ): MaintenanceTasks {
   const { clock, logger, disk, dataDirectory } = config;
-  const { features } = parts.control;
   const options = nodeOptions(config.options);
 
   const partitions = new PartitionKeeper({
@@ -63,9 +62,7 @@ export function startMaintenanceTasks(
     database,
     clock,
     logger,
-    catalog: () => features.isAvailable("exactJson") ? catalogToMaintain(parts) : undefined,
-    allowsArrayPaths: () =>
-      features.isAvailable("arrayPaths") && features.olderMember("arrayPaths") === undefined,
+    catalog: () => catalogToMaintain(parts),
   });
   opened.defer(() => upgrader.stop());
 

@@ -37,7 +37,6 @@ import { Sampler } from "../../sharding/shard/maintenance/sampler.ts";
 import { WriteRates } from "./write_rates.ts";
 import type { Held } from "./opening_folder.ts";
 import type { NodeConfig } from "./node_config.ts";
-import { whyUnavailable } from "../../sharding/cluster/feature_gate.ts";
 import type { LeaseCounts } from "../../sharding/shard/leases/reaper.ts";
 
 /** The open directory, and what the shards share. */
@@ -179,7 +178,6 @@ function openRouter(config: NodeConfig, given: Given): Router {
     calls,
     clock,
     random: config.random.fork("router"),
-    whyUnconfirmed: (feature) => whyUnavailable({ ...given, machine, metaGroup }, feature),
     isDistant: () => groups.host.isDistant,
     recoveredVersion: () => knownRecoveredVersion({ machine, time: given.time }),
     logger,
@@ -273,9 +271,6 @@ function openControl(
     hasWholeValueIndexes: () => hasWholeValueIndexes(router.replica.horizons.catalog),
     hasCompoundUnique: () => hasCompoundUnique(router.replica.horizons.catalog),
     hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
-    usesExactJson: (): boolean =>
-      router.placed.usesExactJson ||
-      shards.serving.some(({ replica }) => replica.usesExactJson),
     mayHaveDeclaredRules: (): boolean =>
       control.shardMap.count > 1 && router.replica.horizons.rules.length > 0 &&
       knownOlderMember({ ...given, machine }, "reconciliation") === undefined,

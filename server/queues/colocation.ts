@@ -57,7 +57,7 @@ export function colocate(
   }
   const { start, end } = shardMap.hashesOf(shardMap.shardOf(neighbor));
   const isTooCostly = jobs.length * hashCount / (end - start) > shiftMax / 2;
-  if (isTooCostly || prefixes.some(isConfined) || !store.mayColocateBulk()) return scattered;
+  if (isTooCostly || prefixes.some(isConfined)) return scattered;
   return { shifts: shiftsOf(unplaced, [start, end]), codes: [start, end] };
 }
 

@@ -152,7 +152,7 @@ async function revive(
   job: Job,
   { prefix, due }: Pick<Target, "prefix" | "due">,
 ): Promise<number | "skipped" | undefined> {
-  const jobId = await trackedIdOf(store, job);
+  const jobId = trackedIdOf(job);
   const checks: Check[] = [];
   if (jobId !== undefined && !isDeadQueue(prefix)) {
     const holder = await readHolder(store, { prefix, jobId }, { deadlineMs: store.deadlineMs });

@@ -27,7 +27,7 @@ import { presentVersion } from "./time.ts";
 export interface Delivery {
   /** Names it for as long as nobody else has it. */
   readonly id: string;
-  /** Undefined while a member runs an older release. */
+  /** Undefined if the queue's name is too long for job IDs. */
   readonly jobId: string | undefined;
   readonly value: NewValue;
   /** Version at which the worker got it. */
@@ -200,10 +200,8 @@ async function tryMove(
   let numbers: readonly number[] = [];
   if (found !== undefined) {
     requireLocal(store, found.entry);
-    const [job, jobId] = await Promise.all([
-      withReason(store, found, reading),
-      trackedIdOf(store, found),
-    ]);
+    const job = await withReason(store, found, reading);
+    const jobId = trackedIdOf(found);
     const now = await presentVersion(store, { prefix, ...reading });
     const target = plan({ ...job, terms: { ...job.terms, jobId } }, now);
     numbers = [target.due, Number(target.prefix !== prefix), target.told, target.tryCount];

@@ -1,7 +1,7 @@
 /**
  * Counts the items of a queue by their state.
  *
- * The count reads keys, because a counter would be a hot key that older releases and plain deletes do not update.
+ * The count reads keys, because a counter would be a hot key that plain writes and deletes do not update.
  * A backlog changes at its ends, so the counts of the pages between them are cached and only the ends are read again.
  * Items that are due later change anywhere, so a large count of those is cached whole. A cached count lasts for a
  * multiple of the time that it took, which bounds the share of the CPU.

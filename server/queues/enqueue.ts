@@ -1,14 +1,14 @@
 /**
  * New jobs, each in a transaction of its own. `transaction.ts` adds them to a caller's transaction.
  *
- * An enqueue is a `set` of a new key with a check that it is free, so every release can apply it. A request is
+ * An enqueue is a `set` of a new key with a check that it is free. A request is
  * remembered beside its first key, and an item's key differs between retries. A transaction that only enqueues
  * therefore begins with an anchor (`store.ts`), and its result carries the numbers of the item's name.
  *
  * @module
  */
 import type { Check, CommandResult, Mutation, NewValue, RequestIdentity } from "../node/mod.ts";
-import { recordKey, recordValue } from "./formats/job_keys.ts";
+import { hasJobIds, recordKey, recordValue } from "./formats/job_keys.ts";
 import {
   itemName,
   newSerial,
@@ -53,7 +53,7 @@ export type EnqueueOutcome = "added" | "duplicate" | "replaced" | "rerun";
 export interface Enqueued {
   /** That of the item. For a duplicate, that of the job that has the ID, unless that job has ended since. */
   readonly id: string;
-  /** Undefined while a member runs an older release. */
+  /** Undefined if the queue's name is too long for job IDs. */
   readonly jobId: string | undefined;
   /** False if a job with that ID was waiting or running. */
   readonly isAdded: boolean;
@@ -79,8 +79,6 @@ export interface Naming {
   /** The time of the enqueue, without the job's delay. */
   readonly now: number;
   readonly serial: number;
-  /** Whether the queue's jobs have IDs. It must be true if one is given. */
-  readonly hasIds: boolean;
 }
 
 /** The serials of jobs with given IDs lie this far apart, so that each can be shifted into the shard of its record. */
@@ -149,9 +147,9 @@ export function serialShiftOf(
 }
 
 /** Returns the mutations that store a new job. */
-export function insertionOf(job: NewJob, id: string, hasIds: boolean): Mutation[] {
+export function insertionOf(job: NewJob, id: string): Mutation[] {
   const { prefix, jobId } = job;
-  const item: Mutation = { op: "set", key: prefix + id, value: storedJob(job, hasIds) };
+  const item: Mutation = { op: "set", key: prefix + id, value: storedJob(job, hasJobIds(prefix)) };
   if (jobId === undefined) return [item];
   return [item, { op: "set", key: recordKey(prefix, jobId), value: recordValue({ id }) }];
 }
@@ -196,7 +194,7 @@ export async function clearStaleRecord(
 export function planEnqueue(
   store: QueueStore,
   job: NewJob,
-  { now, serial, hasIds, anchor, plainVersion }: Naming & {
+  { now, serial, anchor, plainVersion }: Naming & {
     readonly anchor: string | undefined;
     readonly plainVersion: number | undefined;
   },
@@ -218,7 +216,7 @@ export function planEnqueue(
       checks: jobId === undefined ? free : [...free, ...vacancyOf(prefix, jobId, { plainVersion })],
       mutations: [
         ...anchor === undefined ? [] : remembering(anchor, numbers),
-        ...insertionOf(job, id, hasIds),
+        ...insertionOf(job, id),
       ],
       reads: [],
     },
@@ -240,7 +238,11 @@ export function planEnqueue(
     outcomeOf(result) {
       const [firstDue, firstShift = 0] = result.numbers?.map(Number) ?? numbers;
       const firstId = newItemName(firstDue, serial + firstShift);
-      return { id: firstId, jobId: jobId ?? (hasIds ? firstId : undefined), isAdded: true };
+      return {
+        id: firstId,
+        jobId: jobId ?? (hasJobIds(prefix) ? firstId : undefined),
+        isAdded: true,
+      };
     },
   };
 }

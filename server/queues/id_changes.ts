@@ -108,7 +108,7 @@ export class IdChanges {
   /** Plans an enqueue. `holderId` is set if the job does not get the new item `id`. */
   enqueue(
     job: NewJob,
-    { id, now, hasIds }: { readonly id: string; readonly now: number; readonly hasIds: boolean },
+    { id, now }: { readonly id: string; readonly now: number },
   ): { readonly outcome: EnqueueOutcome; readonly holderId?: string } {
     const { prefix, jobId } = job;
     const due = dueOf(job, now);
@@ -129,7 +129,7 @@ export class IdChanges {
       this.mutations.push(...removalOf(holder));
     }
     this.checks.push({ key: prefix + id, version: null });
-    this.#write(job, insertionOf(job, id, hasIds));
+    this.#write(job, insertionOf(job, id));
     return { outcome: holder === undefined ? "added" : "replaced" };
   }
 
@@ -137,7 +137,7 @@ export class IdChanges {
   #overwrite(holder: JobHead, job: NewJob): void {
     if (hasPayload(holder) && isEqual(holder.entry, storedJob(job, true))) return;
     this.mutations.push(...removalOf(holder).slice(1));
-    this.#write(job, insertionOf(job, holder.id, true));
+    this.#write(job, insertionOf(job, holder.id));
   }
 
   #write({ prefix, jobId }: NewJob, insertion: readonly Mutation[]): void {

@@ -61,11 +61,9 @@ export async function lease(
   jobs: readonly Job[],
   terms: Lease,
 ): Promise<Leased> {
-  const grants: Grant[] = [];
-  for (const job of jobs) {
-    const jobId = await trackedIdOf(store, job);
-    grants.push(grantOf(store, job, { terms, jobId, place: grants.length }));
-  }
+  const grants = jobs.map((job, place) =>
+    grantOf(store, job, { terms, jobId: trackedIdOf(job), place })
+  );
   const deliveries: Delivery[] = [];
   const onGrant = (grant: Grant, version: number): void => {
     deliveries[grant.place] = deliveryOf(grant, version, terms);

@@ -15,15 +15,8 @@ import {
   type RequestIdentity,
   ShardError,
 } from "../node/mod.ts";
+import { hasJobIds, markerKey, markerValue, recordKey, recordValue } from "./formats/job_keys.ts";
 import {
-  markerKey,
-  markerValue,
-  recordKey,
-  recordValue,
-  trackedPrefixLengthMax,
-} from "./formats/job_keys.ts";
-import {
-  hasParameter,
   itemName,
   type ItemTerms,
   storedItem,
@@ -66,13 +59,9 @@ export const ownCheckCount = 2;
 const choicesPerShard = 8;
 const choiceCountMax = 128;
 
-/** Returns the `jobId` that a job is stored with from its next move on; undefined if it cannot have one yet. */
-export async function trackedIdOf(store: QueueStore, job: Job): Promise<string | undefined> {
-  // The node that enqueued the job may have reported its ID before this one learned of the feature.
-  const isTracked = job.terms.jobId !== undefined ||
-    (job.prefix.length <= trackedPrefixLengthMax &&
-      (hasParameter(job.entry) || await store.enableJobIds()));
-  return isTracked ? jobIdOf(job) : undefined;
+/** Returns the `jobId` that a job is stored with from its next move on; undefined if it cannot have one. */
+export function trackedIdOf(job: Job): string | undefined {
+  return job.terms.jobId !== undefined || hasJobIds(job.prefix) ? jobIdOf(job) : undefined;
 }
 
 /** Returns among how many names {@linkcode firstInShard} chooses. */

@@ -76,10 +76,6 @@ export interface QueueStore {
   readonly owner: string;
   /** Returns an empty reservation, which may outlive the caller's request. */
   moveMemory(deadlineMs: number): MoveMemory;
-  /** Returns whether jobs may be stored with IDs. They may not while a member runs an older release. */
-  enableJobIds(): boolean | Promise<boolean>;
-  /** Returns whether every member can answer the retry of a bulk enqueue into one shard (`colocation.ts`). */
-  mayColocateBulk(): boolean;
   mayWrite(key: string): boolean;
   submit(command: Command, options: CommitOptions): Promise<CommandResult>;
   /** Returns the error for a transaction that was not applied. */

@@ -19,7 +19,7 @@ import {
   type Mutation,
   type RequestIdentity,
 } from "../node/mod.ts";
-import { recordKey } from "./formats/job_keys.ts";
+import { hasJobIds, recordKey } from "./formats/job_keys.ts";
 import { versionNever } from "../wire/times.ts";
 import { readItem } from "./acknowledgement.ts";
 import { colocate, type Colocation, scattered, shiftsOf } from "./colocation.ts";
@@ -55,8 +55,6 @@ export interface QueueTransaction {
   readonly acks: readonly string[];
   readonly cancels: readonly Cancellation[];
   readonly jobs: readonly NewJob[];
-  /** Returns whether the jobs of a queue have IDs. */
-  hasIds(prefix: string): boolean;
   /** Returns a rejection handler for a failed read of a queue's time. */
   explainOutage(prefix: string): (error: unknown) => never;
   readonly request: RequestIdentity | undefined;
@@ -178,7 +176,7 @@ export async function runWithJobs(
     if (failedChecks.length > 0) return { ...result, failedChecks };
     const failedCancels = [...cancels.keys()].filter((at) => failed.has(ackChecks.length + at));
     if (failedCancels.length === failed.size) return { outcome: "job_not_waiting", failedCancels };
-    // An older release would report the first attempt's failure to a retry, although a later one has committed.
+    // Release 0.6.0 reports the first attempt's failure to a retry, so no later attempt may commit.
     if (!isById) return { outcome: "name_taken", failedChecks };
   }
 }
@@ -210,11 +208,7 @@ function planInsertions(
     const due = dueOf(job, now);
     const shift = shifts.at(at) ?? serialShiftOf(store, job, { due, serial: serials[at] });
     const id = newItemName(due, serials[at] + shift);
-    const { outcome, holderId } = changes.enqueue(job, {
-      id,
-      now,
-      hasIds: given.hasIds(job.prefix),
-    });
+    const { outcome, holderId } = changes.enqueue(job, { id, now });
     const outcomeCode = job.isReplacing && outcome !== "duplicate"
       ? outcomeCodes.indexOf(outcome) * outcomeUnit
       : 0;
@@ -229,19 +223,19 @@ function planInsertions(
 /** Places the jobs in the shard of the transaction's first key. */
 function colocationOf(
   store: QueueStore,
-  { transaction, acks, jobs, hasIds, request }: QueueTransaction,
+  { transaction, acks, jobs, request }: QueueTransaction,
   { now, serials }: { readonly now: number; readonly serials: readonly number[] },
 ): Colocation {
   if (jobs.length === 0 || store.shardMap.count === 1) return scattered;
-  // A given ID selects its own shard. An older member would answer a retry without the shifts.
-  if (jobs.some(({ prefix, jobId }) => jobId !== undefined || !hasIds(prefix))) return scattered;
+  // A given ID selects its own shard.
+  if (jobs.some(({ prefix, jobId }) => jobId !== undefined || !hasJobIds(prefix))) return scattered;
   const neighbor = transaction.mutations.at(0)?.key ?? acks.at(0) ??
     (request && anchorOf(jobs[0].prefix, request));
   return colocate(store, { jobs, now, serials }, neighbor);
 }
 
 function enqueuedOf(
-  { jobs, hasIds }: QueueTransaction,
+  { jobs }: QueueTransaction,
   { numbers: [now, ...codes], shifts, holderIds }: Insertions,
   serials: readonly number[],
 ): Enqueued[] {
@@ -261,6 +255,6 @@ function enqueuedOf(
       };
     }
     if (code === 0) return { id: holderIds[at] ?? id, jobId, isAdded: false };
-    return { id, jobId: jobId ?? (hasIds(prefix) ? id : undefined), isAdded: true };
+    return { id, jobId: jobId ?? (hasJobIds(prefix) ? id : undefined), isAdded: true };
   });
 }

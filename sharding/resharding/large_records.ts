@@ -7,7 +7,7 @@ import type { ContentEntry } from "../../storage/mod.ts";
 import { ChangeRecordBuilder, decodeChangeRecord } from "../shard/model/change_record.ts";
 import { versionCharacters } from "../shard/model/key_codec.ts";
 
-/** Just below the size of the largest proposal, because release 0.3.0 cannot split a shard that has parts. */
+/** Just below the size of the largest proposal. */
 const wholeSizeBytesMax = 40 * 1_048_576 - 65_536;
 const partChangeCount = 2_048;
 

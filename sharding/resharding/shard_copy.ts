@@ -101,7 +101,7 @@ const smallPieceCount = 2;
 const quickMs = 250;
 /** Each stalled round doubles the acceptable backlog, up to this many pieces. */
 const backlogPieceCountMax = 16;
-/** Only reached if a source is not throttled, because its leader runs an older release. */
+/** Ends the rounds even if throttling the sources does not shrink the backlog. */
 const stalledCountMax = 16;
 /** Numbers of pieces that each attempt has. */
 const pieceCountMax = 2 ** 32;

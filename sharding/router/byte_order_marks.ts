@@ -1,8 +1,7 @@
 /**
  * Keeps a leading byte order mark in the field names of a query that is sent to another node.
  *
- * msgpackr drops one mark when it decodes a string over 64 bytes. The sender adds a second one, which also works with
- * receivers of earlier releases.
+ * msgpackr drops one mark when it decodes a string over 64 bytes. The sender adds a second one.
  *
  * @module
  */

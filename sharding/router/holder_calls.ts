@@ -10,13 +10,12 @@
  *
  * So no frame is large, however large a commit is. A node asks itself in the same way, without any bytes.
  *
- * A cancellable question ends with an id, which a later `cancel_read` call names. A holder before peer protocol 14
- * ignores the id, refuses that call, and works until the deadline.
+ * A cancellable question ends with an id, which a later `cancel_read` call names.
  *
  * @module
  */
 import { Packr } from "npm:msgpackr@2.1.3/index-no-eval";
-import { type NodeId, PeerCallError, type PeerChannel, peerSupports } from "../../consensus/mod.ts";
+import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { type Clock, type Reservation, type Timer } from "../../storage/env/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import { ShardError } from "../shard/model/errors.ts";
@@ -40,9 +39,9 @@ export interface HolderCallOptions {
 /** An answer, and what its holder has closed. */
 export interface HolderAnswer<Answer> {
   readonly closedVersion: number;
-  /** Set only in a restored cluster. Known since peer protocol 15. */
+  /** Set only in a restored cluster. */
   readonly abandoned?: AbandonedSpan;
-  /** Set if the shard was ever fenced. Known since peer protocol 17. */
+  /** Set if the shard was ever fenced. */
   readonly stage?: FenceStage;
   readonly answer: Answer;
 }
@@ -51,7 +50,6 @@ export interface HolderAnswer<Answer> {
 export interface HolderCallsConfig {
   readonly nodeId: NodeId;
   readonly calls: Pick<GroupCalls, "handle" | "atNode" | "budget">;
-  readonly channel: Pick<PeerChannel, "protocolOf">;
   /** The calls are about this group on the wire: every node has it. */
   readonly metaGroup: GroupView;
   readonly oracle: { readonly known: number; heard(version: number): void };
@@ -128,14 +126,14 @@ export class HolderCalls {
       const limited = budget && kind.limitPage?.(question as Question, budget.poolSizeBytes);
       const call = { kind, groupId, question: (limited ?? question) as Question };
       if (budget === undefined || source === undefined) {
-        const bytes = this.#encode(await this.#answer(call, options, id), source);
+        const bytes = packed().encode(await this.#answer(call, options, id));
         return bytes.length <= pieceSizeBytes ? bytes : this.#announce({ bytes });
       }
       const demand = { pool: kind.name, group: { groupId }, sizeBytes: 0, returnsValues: true };
       const grant = await budget.acquire({ ...demand, source, deadlineMs: options.deadlineMs });
       let isKept = false;
       try {
-        const bytes = this.#encode(await this.#answer(call, options, id), source);
+        const bytes = packed().encode(await this.#answer(call, options, id));
         budget.noteResponse(grant, bytes.length);
         const pushedBytes = Math.max(pushed.sizeBytes, pushed.poolRatio * budget.poolSizeBytes);
         isKept = bytes.length > Math.min(pushedBytes, pieceSizeBytes);
@@ -144,19 +142,6 @@ export class HolderCalls {
         if (!isKept) budget.release(grant);
       }
     });
-  }
-
-  #encode(told: HolderAnswer<unknown>, source: NodeId | undefined): Uint8Array {
-    const { channel } = this.#config;
-    if (told.stage && (source === undefined || !peerSupports(channel, source, "timelines"))) {
-      const { stage: _, ...older } = told;
-      told = older;
-    }
-    const isOlder = told.abandoned !== undefined && source !== undefined &&
-      !peerSupports(channel, source, "abandonedInAnswers");
-    return packed().encode(
-      isOlder ? { closedVersion: told.closedVersion, answer: told.answer } : told,
-    );
   }
 
   /** Calls a holder once. @throws {ConsensusError} @throws {PeerCallError} */

@@ -16,12 +16,11 @@
  */
 import { Buffer } from "node:buffer";
 import {
+  ConsensusError,
   type Membership,
   type NodeId,
   type PeerChannel,
-  peerSupports,
 } from "../../consensus/mod.ts";
-import { ConsensusError } from "../../consensus/mod.ts";
 import { type Clock, PeriodicTask, type Timer } from "../../storage/env/mod.ts";
 import type { Horizons } from "../../storage/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
@@ -41,9 +40,10 @@ export interface ShardReport {
   /** A catalog may be large. So it is empty here, and tells only that there is one. */
   readonly horizons: Horizons;
   readonly hasLinks?: true;
-  readonly usesExactJson?: boolean;
+  /** Only release 0.6.0 reads it. Without it, that release may round numbers while a member is unreachable. */
+  readonly usesExactJson?: true;
   readonly abandoned?: AbandonedSpan;
-  /** Set if the shard was ever fenced. Nodes before peer protocol 17 ignore it. */
+  /** Set if the shard was ever fenced. */
   readonly stage?: FenceStage;
   readonly membership: Membership;
   readonly isChanging: boolean;
@@ -64,7 +64,7 @@ export interface NodeReport {
 export interface NeighboursConfig {
   readonly nodeId: NodeId;
   readonly calls: Pick<GroupCalls, "handle" | "atNode">;
-  readonly channel: Pick<PeerChannel, "isConnected" | "heardAtMs" | "protocolOf" | "onPeer">;
+  readonly channel: Pick<PeerChannel, "isConnected" | "heardAtMs" | "onPeer">;
   readonly metaGroup: GroupView;
   readonly clock: Clock;
   /** Returns the members with data, with this node. */
@@ -284,17 +284,11 @@ export class Neighbours {
   }
 
   #tick(): void {
-    const { dataNodes, channel } = this.#config;
     const full = this.#encodeReport();
     const count = ++this.#unchangedTickCount;
     const isKnown = count > repeatCount && count % refreshTickCount !== 0;
-    const { brief = [], complete = [] } = Object.groupBy(
-      dataNodes(),
-      (nodeId) =>
-        isKnown && peerSupports(channel, nodeId, "unchangedReports") ? "brief" : "complete",
-    );
-    this.#send(complete, full, true);
-    if (brief.length > 0) this.#send(brief, this.#encode({ isUnchanged: true }), true);
+    const message = isKnown ? this.#encode({ isUnchanged: true }) : full;
+    this.#send(this.#config.dataNodes(), message, true);
     this.#reviewHolds();
     this.#reviewSilence();
   }

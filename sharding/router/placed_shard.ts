@@ -31,7 +31,7 @@ import type { RoutedShard } from "./routed_shard.ts";
 /** Dependencies that all placed shards of a node share. */
 export interface PlacedShardConfig {
   readonly nodeId: NodeId;
-  readonly calls: Pick<GroupCalls, "retry" | "atLeaderOnce" | "leaderSupports" | "clock">;
+  readonly calls: Pick<GroupCalls, "retry" | "atLeaderOnce" | "clock">;
   readonly holders: Pick<HolderCalls, "ask">;
   readonly neighbours: Pick<Neighbours, "isThere" | "whileThere">;
   /** A shard is in it while it is known to follow an archive. */
@@ -149,10 +149,6 @@ export class PlacedShard implements KnownGroup {
 
   get horizons(): Horizons {
     return this.readable?.replica.horizons ?? this.#told?.report.horizons ?? noHorizons;
-  }
-
-  get usesExactJson(): boolean {
-    return this.#told?.report.usesExactJson === true;
   }
 
   get hasLinks(): boolean {

@@ -25,7 +25,6 @@ import { type FenceStage, fenceStageOf, precedes } from "../shard/model/fence_st
 import { prefixRange } from "../shard/model/key_codec.ts";
 import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import type { Replica } from "../shard/replica/replica.ts";
-import { refuseOlderHolder } from "../shard/reads/calls.ts";
 import { HolderCalls } from "./holder_calls.ts";
 import {
   Neighbours,
@@ -238,7 +237,7 @@ export class PlacedShards {
     return this.reads.eachShard(
       prefixRange(prefix),
       { deadlineMs },
-      (shards) => prefixStatistics(prefix, { shards, clock, deadlineMs }).catch(refuseOlderHolder),
+      (shards) => prefixStatistics(prefix, { shards, clock, deadlineMs }),
     );
   }
 
@@ -265,11 +264,6 @@ export class PlacedShards {
   /** True if a placed shard is known to have the settings of links. */
   get hasLinks(): boolean {
     return this.#shards.some((shard) => shard.hasLinks);
-  }
-
-  /** True if the leader of a placed shard has reported exact arithmetic or an exact index. */
-  get usesExactJson(): boolean {
-    return this.#shards.some((shard) => shard.usesExactJson);
   }
 
   #shardsOf(range: KeyRange): readonly PlacedShard[] {
@@ -300,7 +294,7 @@ export class PlacedShards {
           horizons,
           abandoned,
           stage: fenceStageOf(replica),
-          ...replica.usesExactJson && { usesExactJson: true },
+          usesExactJson: true as const,
         };
         return hasLinks(replica.horizons.catalog) ? { ...report, hasLinks: true } : report;
       }),

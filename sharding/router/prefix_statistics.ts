@@ -24,14 +24,15 @@ const countedMin = 256;
 const distinctPart = 0.5;
 
 const countsKind: HolderKind<
-  { readonly prefix: string; readonly countMax: number; readonly isExact?: boolean },
+  // Release 0.6.0 rounds large integers unless `isExact` is set.
+  { readonly prefix: string; readonly countMax: number; readonly isExact: true },
   SampleCounts & { readonly indexes: readonly (readonly [field: string, version: number])[] }
 > = {
   name: "sample_counts",
-  async answer({ prefix, countMax, isExact }, { shard, clock, deadlineMs }) {
+  async answer({ prefix, countMax }, { shard, clock, deadlineMs }) {
     const sample = await shard.sampleOf(prefix, deadlineMs);
     return {
-      ...await countSample(sample, { countMax, isExact, slices: new Slices(clock) }),
+      ...await countSample(sample, { countMax, slices: new Slices(clock) }),
       indexes: shard.replica.catalog.indexes
         .filter((index) => index.prefix === treeKeyOf(prefix) && index.wholeVersion > 0)
         .map((index) => [fieldText(fieldsOf(index)[0]), index.version]),

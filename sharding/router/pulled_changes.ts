@@ -58,7 +58,6 @@ interface ChangesQuestion {
   readonly ranges: readonly KeyRange[];
   readonly withPrevious: boolean;
   readonly withConflicts?: boolean;
-  /** Absent before protocol 17. An older holder ignores it. */
   readonly mayDeferPrevious?: true;
 }
 

@@ -16,7 +16,7 @@
  *
  * @module
  */
-import { buggify, type Random } from "../../storage/env/mod.ts";
+import { buggify, type Clock, type Random } from "../../storage/env/mod.ts";
 import { emptyPart, partFootprint, partOf } from "../shard/commands/part.ts";
 import {
   type DecideMember,
@@ -38,10 +38,11 @@ import type { Outcomes } from "./outcomes.ts";
 import type { ShardProbes } from "./shard_probes.ts";
 import type { SwapWinners } from "./swaps.ts";
 import type { Plan, ShardLayout } from "./transaction_plan.ts";
-import { drawName, offerOf, partToPrepare, type ReadLockConfig } from "./transaction_steps.ts";
+import { drawName, offerOf, partToPrepare } from "./transaction_steps.ts";
 
 /** Dependencies of a {@linkcode Round}. */
-export interface RoundConfig extends ReadLockConfig {
+export interface RoundConfig {
+  readonly clock: Clock;
   readonly random: Random;
   readonly outcomes: Outcomes;
   readonly probes: ShardProbes;
@@ -155,7 +156,7 @@ export class Round {
       const { plan, state } = member;
       const bytes = state === "preparing" ? plan.parts.get(shard)?.bytes : undefined;
       if (bytes === undefined) return [];
-      const part = partToPrepare(bytes, member, this.#config);
+      const part = partToPrepare(bytes, member, this.#config.clock);
       return [{ index, request: requestIn(shard, plan), writer: plan.writer, part }];
     });
     if (members.length === 0) return;

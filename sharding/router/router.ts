@@ -45,9 +45,7 @@ import { Transactions, type TransactionsConfig } from "./transactions.ts";
 
 /** Dependencies of a {@linkcode Router}. */
 export interface RouterConfig
-  extends
-    PlacedShardsConfig,
-    Pick<TransactionsConfig, "whyUnconfirmed" | "isDistant" | "recoveredVersion"> {
+  extends PlacedShardsConfig, Pick<TransactionsConfig, "isDistant" | "recoveredVersion"> {
   readonly map: ShardMap;
   /** The replica of each shard, in the order of the map. Empty if the shards are placed. */
   readonly replicas: readonly Replica[];

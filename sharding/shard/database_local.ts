@@ -49,7 +49,6 @@ import type {
   WatchRequest,
   WriteOptions,
 } from "./api/database.ts";
-import { uncheckedFeatures } from "./api/features.ts";
 import { toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
 import type { StoreValue } from "./model/replica_store.ts";
@@ -121,11 +120,7 @@ export class LocalDatabase implements Database, ShardReader {
     this.#writer = new CommandWriter(config, this);
     this.#versions = new VersionSelector(config);
     this.#points = new PointReader(config, this.#versions);
-    this.#queries = new QueryReader({
-      reader: this,
-      features: uncheckedFeatures,
-      clock: config.clock,
-    });
+    this.#queries = new QueryReader({ reader: this, clock: config.clock });
     this.#transactions = new TransactionRunner(config, {
       writer: this.#writer,
       reader: this,

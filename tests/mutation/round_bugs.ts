@@ -115,14 +115,6 @@ export const roundBugs: readonly PlantedBug[] = [
   },
   {
     ...contention,
-    file: "sharding/router/transactions.ts",
-    name: "rounds are used although a member is older",
-    find: 'this.#config.whyUnconfirmed?.("rounds") === undefined',
-    replace: "true",
-    filter: "under protocol 14",
-  },
-  {
-    ...contention,
     file: "sharding/router/round_queue.ts",
     name: "each round has one member",
     find: "members.length < memberCountMax",

@@ -32,6 +32,11 @@ export const recordType = "application/x-ankylo-job";
 /** A key can contain the prefix twice. The jobs of a queue with a longer prefix have no IDs. */
 export const trackedPrefixLengthMax = 900;
 
+/** Returns whether the jobs of a queue have IDs. */
+export function hasJobIds(prefix: string): boolean {
+  return prefix.length <= trackedPrefixLengthMax;
+}
+
 /** Under a longer prefix, an ID that was copied with its item is ignored: its record's key could exceed the limit. */
 export const recordedPrefixLengthMax = 990;
 

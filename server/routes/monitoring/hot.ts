@@ -21,8 +21,7 @@ import {
 } from "../../wire/schemas.ts";
 import { rounded } from "../../telemetry/load_series.ts";
 
-/** Releases before 0.2.0 report no lock waits. */
-type NodeNames = HotNames & { readonly lockWaits?: Rates };
+type NodeNames = HotNames & { readonly lockWaits: Rates };
 
 const askMsMax = 500;
 const countDefault = 10;

@@ -21,13 +21,13 @@ export const diskSchema = objectSchema("DiskFigures", {
   totalBytes: "number|null",
   freeBytes: "number|null",
   liveBytes: described("number", "Newest values, including unflushed ones; estimated"),
-  "logicalBytes?": described("number", "Newest values before compression; estimated"),
+  logicalBytes: described("number", "Newest values before compression; estimated"),
   historyBytes: described("number", "Old versions; estimated"),
   logBytes: described("number", "Write-ahead log"),
   reclaimableBytes: described("number", "Bytes of old versions that VACUUM can reclaim now"),
 });
 
-/** Sizes on the disk of a node, in bytes. Older releases omit `logicalBytes`. */
+/** Sizes on the disk of a node, in bytes. */
 export type DiskFigures = TypeOf<typeof diskSchema>;
 
 /** Figures of an archive, from the node that works for it. */
@@ -44,8 +44,8 @@ export interface ArchiveFigures {
 /** The figures that a node tells the others about itself. */
 export interface NodeFigures extends PeerFigures {
   readonly version: string;
-  /** Highest peer protocol that the node offers. Absent before 0.2.0. */
-  readonly protocol?: number;
+  /** Highest peer protocol that the node offers. */
+  readonly protocol: number;
   readonly isMetaLeader: boolean;
   readonly lagMs: number | null;
   readonly load: Load | null;
@@ -57,13 +57,12 @@ export interface NodeFigures extends PeerFigures {
   readonly cannotStore?: true;
   readonly shortage: string | null;
   readonly clockProblem: string | null;
-  /** Absent while syncs are fast, and on older releases. */
+  /** Absent while syncs are fast. */
   readonly slowSyncMs?: number;
-  /** Absent on older releases. */
+  /** Absent on further data threads. */
   readonly queryPlus?: string;
-  /** Absent on older releases and further data threads. */
+  /** Absent on further data threads. */
   readonly certificateProblems?: readonly CertificateProblem[];
-  /** Absent on older releases, as are the following. */
   readonly jobs?: readonly JobTrouble[];
   /** Absent unless the node is a standby that has data. */
   readonly standby?: StandbyFigures;

@@ -6,7 +6,7 @@
 import type { AppContext } from "../../http/context.ts";
 import type { ShardView } from "../../node/mod.ts";
 
-/** The connections of one node. On the wire between nodes; older releases report none of it. */
+/** The connections of one node. On the wire between nodes. */
 export interface PeerFigures {
   /** Names of the members without any connection. */
   readonly unreachable?: readonly string[];

@@ -9,7 +9,6 @@
  */
 import { randomBytes } from "node:crypto";
 import type { AppContext } from "../../http/context.ts";
-import { peerSupports } from "../../node/mod.ts";
 
 /** On the wire: never rename. */
 const callKind = "process_id";
@@ -28,11 +27,11 @@ export class ProcessIds {
     context.peers.handle(callKind, () => Promise.resolve(new TextEncoder().encode(this.own)));
   }
 
-  /** Returns the ID of a member's process; undefined if it has never responded or runs an older release. */
+  /** Returns the ID of a member's process; undefined if it has never responded. */
   async of(nodeId: number): Promise<string | undefined> {
     const { clock, cluster, peers } = this.#context;
     if (nodeId === cluster.identity.nodeId) return this.own;
-    if (!peers.isConnected(nodeId) || !peerSupports(peers, nodeId, "processIds")) return;
+    if (!peers.isConnected(nodeId)) return;
     const atMs = clock.monotonicMs();
     const last = this.#asked.get(nodeId);
     if (last !== undefined && atMs - last.atMs < refreshMs) return await last.id;

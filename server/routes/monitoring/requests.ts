@@ -22,7 +22,7 @@ const names = listSchema({ type: "string" });
 
 export const missingNodesSchema = described(
   names,
-  "Members that did not report in time, or run an older release",
+  "Members that did not report in time",
 );
 
 export const slowRequestSchema = objectSchema("SlowRequest", {

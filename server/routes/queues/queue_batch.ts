@@ -46,7 +46,7 @@ import {
   runEnqueue,
   versionAt,
 } from "./queue_enqueue.ts";
-import { enableJobIds, storeOf } from "./queue_store.ts";
+import { storeOf } from "./queue_store.ts";
 
 type Given = BatchOperation | Enqueue | RequestError;
 type Refusing = ((command: Command) => Error | undefined) | undefined;
@@ -255,8 +255,6 @@ async function enqueuePlanner(
   ).then((all) => all.filter((version) => version !== undefined));
   const now = versions.length > 0 ? dueAfter(database, versions) : database.versionNow;
   const hasGivenIds = enqueues.some(({ jobId }) => jobId !== undefined);
-  // A failure here rejects the whole batch: an operation that is left out would shift the identities of the others.
-  const hasIds = await enableJobIds(exchange, hasGivenIds);
   const first = firstSerialOf(request);
   return async (job, at) => {
     if (job.isReplacing) {
@@ -275,7 +273,6 @@ async function enqueuePlanner(
       now,
       plainVersion,
       serial: serialAt(first, hasGivenIds ? at * serialStride : at),
-      hasIds: hasIds(job.prefix),
       anchor: request && anchorOf(job.prefix, request, at),
     });
     return withPlan({ op: "transaction", key: plan.key, command: plan.transaction }, { plan });

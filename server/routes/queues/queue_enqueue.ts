@@ -47,7 +47,7 @@ import {
   warnOfMissingUnits,
   word,
 } from "../../wire/fields.ts";
-import { recordKey, trackedPrefixLengthMax } from "../../queues/formats/job_keys.ts";
+import { hasJobIds, recordKey, trackedPrefixLengthMax } from "../../queues/formats/job_keys.ts";
 import { keyShown, keyText, plainBytes } from "../../wire/keys.ts";
 import {
   jobIdSizeBytesMax,
@@ -62,7 +62,7 @@ import { momentHint, parseTime } from "../../wire/times.ts";
 import { committedOf, refusalOf, runCommand } from "../keys/commands.ts";
 import { explainOutage } from "./queue_outage.ts";
 import { jobIdText, prefixOf } from "./queue_requests.ts";
-import { enableJobIds, storeOf } from "./queue_store.ts";
+import { storeOf } from "./queue_store.ts";
 
 /** An enqueue whose item has no name yet. Its `key` is the prefix of the queue. */
 export interface Enqueue extends NewJob {
@@ -273,7 +273,6 @@ export async function runEnqueue(
   }
   const { prefix } = job;
   const store = storeOf(exchange);
-  const hasIds = await enableJobIds(exchange, job.jobId !== undefined);
   const [now, plainVersion] = await Promise.all([
     nextDue(store, [prefix], () => explainOutage(exchange, prefix)),
     clearStaleRecord(store, job, { deadlineMs: store.deadlineMs }),
@@ -282,8 +281,7 @@ export async function runEnqueue(
     now,
     plainVersion,
     serial: firstSerialOf(request),
-    hasIds: hasIds(prefix),
-    // Older releases look for the request beside this key.
+    // A retry looks for the request beside this key, on any node: never change it.
     anchor: request && `${prefix}0-put`,
   });
   let result: CommandResult;
@@ -358,15 +356,8 @@ async function runOnQueues(
   const acks = given.mutations.filter(isAck).map(({ key }) => key);
   const cancels = given.mutations.filter(isCancel);
   if (cancels.length > 0) checkCancelsComeFirst(given);
-  if (jobs.some(({ isReplacing }) => isReplacing)) {
-    await exchange.context.cluster.features.enable("jobReruns", exchange.deadlineMs);
-  }
-  const hasIds = jobs.length === 0
-    ? () => false
-    : await enableJobIds(exchange, jobs.some(({ jobId }) => jobId !== undefined));
   const result = await runWithJobs(storeOf(exchange), {
     ...{ transaction, acks, cancels, jobs, request, label },
-    hasIds,
     explainOutage: (prefix) => explainOutage(exchange, prefix),
   });
   if (result.outcome === "committed") {
@@ -440,7 +431,7 @@ function checkQueueOfId(prefix: string): void {
 }
 
 function checkTracked(prefix: string): void {
-  if (prefix.length <= trackedPrefixLengthMax) return;
+  if (hasJobIds(prefix)) return;
   const limit = trackedPrefixLengthMax - 1;
   const message = `Cannot use job IDs in a queue whose name has over ${limit} bytes`;
   throw new RequestError("key_too_large", message, { limit });

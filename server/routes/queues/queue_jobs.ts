@@ -13,7 +13,7 @@ import { RequestError } from "../../wire/errors.ts";
 import { flag, integerText, moment, text, word } from "../../wire/fields.ts";
 import { keyShown } from "../../wire/keys.ts";
 import { jobIdSizeBytesMax, queueItemCountMax } from "../../wire/limits.ts";
-import { trackedPrefixLengthMax } from "../../queues/formats/job_keys.ts";
+import { hasJobIds } from "../../queues/formats/job_keys.ts";
 import { described, objectSchema, versionstamp } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { percentDecode } from "../../wire/url.ts";
@@ -222,7 +222,7 @@ function jobInPath(
   const ending = exchange.path.slice(exchange.path.lastIndexOf("/jobs/"));
   const prefix = prefixInPath(exchange, { ending, level });
   const jobId = percentDecode(ending.slice("/jobs/".length), "the job ID");
-  if (prefix.length > trackedPrefixLengthMax) throw noSuchJob("find", jobId);
+  if (!hasJobIds(prefix)) throw noSuchJob("find", jobId);
   if (jobId.length >= 1 && jobId.length <= jobIdSizeBytesMax) return { prefix, jobId };
   const message = `Cannot read the job ID: it must have 1 to ${jobIdSizeBytesMax} bytes`;
   throw new RequestError("invalid_request", message, { limit: jobIdSizeBytesMax });

@@ -79,12 +79,11 @@ export class QueueReclaimer {
   }
 
   #start(prefix: string): void {
-    const { clock, cluster, database, onFatal } = this.#context;
+    const { clock, database, onFatal } = this.#context;
     const [recent, nowMs] = [this.#recent, clock.monotonicMs()];
     const last = recent.get(prefix);
     if (this.#pending.has(prefix) || nowMs - this.#endedAtMs < pauseMsMin) return;
     if (last !== undefined && nowMs - last.atMs < last.pauseMs) return;
-    if (!cluster.features.isAvailable("queueVacuum")) return;
     const expiredMs = nowMs - Math.max(pauseMsMax, database.retention().retentionMicros / 1_000);
     for (const [other, { atMs }] of recent) if (atMs < expiredMs) recent.delete(other);
     if (recent.size === queueCountMax && !recent.has(prefix)) return;

@@ -25,7 +25,7 @@ import { RequestError } from "../../wire/errors.ts";
 import { flag, integerText, text } from "../../wire/fields.ts";
 import { keyText } from "../../wire/keys.ts";
 import { queueItemCountMax } from "../../wire/limits.ts";
-import { trackedPrefixLengthMax } from "../../queues/formats/job_keys.ts";
+import { hasJobIds } from "../../queues/formats/job_keys.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
 import { warnOfMistypedPath } from "./mistyped_queues.ts";
@@ -167,8 +167,6 @@ export async function buryForRead(store: QueueStore, prefix: string): Promise<vo
 }
 
 async function shownItems(exchange: Exchange, prefix: string, limit: number) {
-  const hasIds = exchange.context.cluster.features.isAvailable("jobs") &&
-    prefix.length <= trackedPrefixLengthMax;
   const store = storeOf(exchange);
   const { jobs } = await exchange.resources.memory.read({
     sizeBytesMax: store.pageSizeBytesMax,
@@ -178,7 +176,7 @@ async function shownItems(exchange: Exchange, prefix: string, limit: number) {
   });
   return jobs.map((job) => {
     const { id, value, tryCount: tries, due, terms } = job;
-    const jobId = jobIdText(hasIds ? jobIdOf(job) : terms.jobId);
+    const jobId = jobIdText(hasJobIds(prefix) ? jobIdOf(job) : terms.jobId);
     return {
       id,
       value,

@@ -3,20 +3,15 @@
  *
  * @module
  */
-import { ShardError } from "../../node/mod.ts";
 import { submit } from "../../access/gate.ts";
 import type { RequestView } from "../../access/request_view.ts";
 import { Rights } from "../../access/rights.ts";
 import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { LeaseGrace, type QueueStore } from "../../queues/mod.ts";
-import { trackedPrefixLengthMax } from "../../queues/formats/job_keys.ts";
 import { timeoutMsDefault } from "../../wire/limits.ts";
 import { electionWaitMs } from "../../node/defaults.ts";
 import { refusalOf } from "../keys/commands.ts";
-
-/** A job without a given ID waits this long for the first use of IDs to be recorded, and then goes without. */
-const enablingMsMax = 1_000;
 
 const graces = new WeakMap<WorkerContext, LeaseGrace>();
 
@@ -40,8 +35,6 @@ export function storeOf(exchange: Exchange): QueueStore {
     owner: exchange.owner,
     usage: exchange.usage,
     moveMemory: (deadlineMs) => exchange.resources.separateMemory(deadlineMs),
-    enableJobIds: () => tryJobIds(context),
-    mayColocateBulk: () => cluster.features.isAvailable("bulkColocation"),
     mayWrite: (key) => caller.rights.has("write", key),
     submit(command, { purpose, request, label, callerKeys }) {
       if (purpose === "write") {
@@ -58,31 +51,6 @@ export function storeOf(exchange: Exchange): QueueStore {
     errorOf: (result, key) => refusalOf(result, { key }),
     onFatal: (error) => context.onFatal(error),
   };
-}
-
-/**
- * Returns a test for whether the new jobs of a queue have IDs.
- *
- * @throws {ShardError} `upgrading` if an ID is given, and a member may run an older release.
- */
-export async function enableJobIds(
-  { context, deadlineMs }: Exchange,
-  isGiven: boolean,
-): Promise<(prefix: string) => boolean> {
-  if (isGiven) await context.cluster.features.enable("jobs", deadlineMs);
-  const isEnabled = isGiven || await tryJobIds(context);
-  return (prefix) => isEnabled && prefix.length <= trackedPrefixLengthMax;
-}
-
-async function tryJobIds({ cluster: { features }, clock }: WorkerContext): Promise<boolean> {
-  if (!features.isAvailable("jobs")) return false;
-  try {
-    await features.enable("jobs", clock.monotonicMs() + enablingMsMax);
-    return true;
-  } catch (error) {
-    if (error instanceof ShardError) return false;
-    throw error;
-  }
 }
 
 /** Returns a view that has every permission, and leaves nothing in the request's audit record. */

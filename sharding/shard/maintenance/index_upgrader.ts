@@ -32,10 +32,8 @@ export interface IndexUpgraderConfig {
   readonly database: Pick<Database, "catalog" | "getMany" | "run">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Returns the first shard's catalog while this node leads it and all members support exact indexes. */
+  /** Returns the first shard's catalog while this node leads it. */
   catalog(): Catalog | undefined;
-  /** Returns whether all members support array paths. */
-  allowsArrayPaths?(): boolean;
 }
 
 const idleMs = 1_000;
@@ -107,8 +105,7 @@ export class IndexUpgrader extends PeriodicTask {
   }
 
   #needsUpgrade(index: DeclaredIndex): boolean {
-    return isOutdated(index) && index.wholeVersion > 0 &&
-      (!index.isExact || this.#config.allowsArrayPaths?.() === true);
+    return isOutdated(index) && index.wholeVersion > 0;
   }
 
   /** Returns whether the keys at which a successor failed still have a value in common, or too many values. */

@@ -88,11 +88,9 @@ export interface ComparisonCounts {
 interface HashQuestion {
   readonly version: number;
   readonly index: number;
-  readonly range?: TreeRange;
+  readonly range: TreeRange;
 }
 
-const stateHashKind = jsonKind<HashQuestion, StateHash>("state_sum", { isForMembers: true });
-/** A kind of its own, because an older member would ignore the range, and appear to differ. */
 const rangeHashKind = jsonKind<HashQuestion, StateHash>("range_sum", { isForMembers: true });
 const tablesPerRange = 2;
 const retryMsMin = 20_000;
@@ -137,9 +135,7 @@ export class StateComparison {
   /** Starts to compare, and to answer other nodes. */
   start(): void {
     const { calls, group } = this.#config;
-    for (const kind of [stateHashKind, rangeHashKind]) {
-      calls.handle(kind, group, (question, options) => this.#serve(question, options));
-    }
+    calls.handle(rangeHashKind, group, (question, options) => this.#serve(question, options));
     if (this.#config.everyMs !== 0) this.#task.start();
   }
 
@@ -156,13 +152,11 @@ export class StateComparison {
    * @throws {ShardError} if this node's state cannot be read.
    */
   async compare({ deadlineMs }: { readonly deadlineMs: number }): Promise<Comparison> {
-    const { engine, group, calls, nodeId } = this.#config;
+    const { engine, group, nodeId } = this.#config;
     const { voters, votersOutgoing, learners, witnesses } = group.membership;
     const others = [...new Set([...voters, ...votersOutgoing, ...learners])]
       .filter((other) => other !== nodeId && !witnesses.includes(other));
-    const ranges = others.some((other) => calls.isOlder(other, "rangeHashes"))
-      ? [undefined]
-      : engine.divide(carriedKeys, tablesPerRange);
+    const ranges = engine.divide(carriedKeys, tablesPerRange);
     /** The members that were equal in every range so far. */
     let equals = others;
     const differences: StateDifference[] = [];
@@ -192,7 +186,7 @@ export class StateComparison {
 
   /** Hashes a range here and on some members, at one version. Omits the members that do not answer. */
   async #compareRange(
-    range: TreeRange | undefined,
+    range: TreeRange,
     members: readonly NodeId[],
     deadlineMs: number,
   ): Promise<StateDifference[]> {
@@ -245,7 +239,7 @@ export class StateComparison {
   ): Promise<{ nodeId: NodeId; there: StateHash } | undefined> {
     const { calls, group } = this.#config;
     try {
-      const call = { kind: question.range ? rangeHashKind : stateHashKind, group, question };
+      const call = { kind: rangeHashKind, group, question };
       return { nodeId, there: await calls.atNode(nodeId, call, { deadlineMs }) };
     } catch (error) {
       if (!isCallFailure(error)) throw error;

@@ -5,7 +5,7 @@
  */
 import { type Catalog, emptyCatalog } from "../../../storage/mod.ts";
 import { joinedCatalog } from "../model/declarations.ts";
-import { isUnknownCall, reachHere } from "./calls.ts";
+import { reachHere } from "./calls.ts";
 import type { ShardCall, ShardRead } from "./dispatcher.ts";
 
 const catalogCall: ShardCall<{ readonly at: number }, Catalog> = {
@@ -22,11 +22,7 @@ export const catalogRead: ShardRead<{ readonly at: number }, Catalog> = {
   read: (_, { replica }) => replica.horizons.catalog ?? emptyCatalog,
   async gather({ at }, placed, { deadlineMs }) {
     const asked = placed.shardsOf({}).map((shard) =>
-      shard.ask(catalogCall, { at }, { deadlineMs }).catch((error) => {
-        // Nothing is declared while an older program is a member.
-        if (isUnknownCall(error)) return emptyCatalog;
-        throw error;
-      })
+      shard.ask(catalogCall, { at }, { deadlineMs })
     );
     return joinedCatalog(await Promise.all(asked)) ?? emptyCatalog;
   },

@@ -25,7 +25,7 @@ import type { StoreValue } from "../model/replica_store.ts";
 /** A key and the freshness of its read. */
 export interface KeyRequest extends Pick<ReadOptions, "freshness"> {
   readonly key: string;
-  /** A standby chooses the version beforehand. Before peer protocol 17, only a get has one. */
+  /** A standby chooses the version beforehand. */
   readonly at?: number;
 }
 
@@ -54,7 +54,7 @@ export const remembersRead: ShardRead<KeyRequest & { readonly id: Uint8Array }, 
   { prefetched: (request) => requestTreeKey(request.key, request) },
 );
 
-/** Reads that record. Known since peer protocol 17. */
+/** Reads that record. */
 export const recordRead: ShardRead<
   KeyRequest & { readonly id: Uint8Array },
   StoreValue | undefined

@@ -11,7 +11,6 @@ import { mapQueryFields, queryHasPositions, queryHasWholeValue } from "../query/
 import { runQuery, StepQueue, type Suspend, type VersionedQuery } from "../query/run.ts";
 import { walkStep } from "../query/step.ts";
 import type { QueryStep, StepResult } from "../query/step_messages.ts";
-import { olderHolderError, refuseOlderHolder } from "./calls.ts";
 import { waitForDisk } from "./cold_reads.ts";
 import {
   dispatch,
@@ -47,21 +46,7 @@ export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
   gather({ range, options }, placed, { clock, deadlineMs }) {
     const hasPositions = queryHasPositions(options.query);
     const lanes = placed.shardsOf(range).map((shard) => (step: QueryStep) =>
-      shard.ask(placed.queryCall, hasPositions ? sentStep(step) : step, { deadlineMs }).then(
-        (result) => {
-          // An older member has reconnected since the rules were selected, and has ignored them.
-          if (step.query.rules !== undefined && result.invalidCount === undefined) {
-            throw olderHolderError();
-          }
-          if (step.query.totals !== undefined && result.totals === undefined) {
-            throw olderHolderError();
-          }
-          if (hasPositions && !result.hasPositions) throw olderHolderError();
-          if (queryHasWholeValue(step.query) && !result.hasWholeValue) throw olderHolderError();
-          return result;
-        },
-        refuseOlderHolder,
-      )
+      shard.ask(placed.queryCall, hasPositions ? sentStep(step) : step, { deadlineMs })
     );
     return withRemoteTimeout(runQuery(range, options, { lanes, clock }), { clock, deadlineMs });
   },

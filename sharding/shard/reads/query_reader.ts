@@ -1,18 +1,15 @@
 /**
- * Starts a query: pins its version, and selects the comparison rules that all members and indexes support.
+ * Starts a query: pins its version, and selects the comparison rules that its indexes support.
  *
  * @module
  */
 import { type Clock, runSteps } from "../../../storage/env/mod.ts";
-import { hasExactIndexes } from "../../../storage/mod.ts";
 import type { KeyRange, QueryOptions, QueryResult } from "../api/database.ts";
-import type { ClusterFeatures } from "../api/features.ts";
-import { type Query, roundedCondition } from "../documents/language.ts";
+import { type Query } from "../documents/language.ts";
 import { withoutPositions } from "../documents/positions.ts";
 import { queriedValueOf } from "../documents/whole_value.ts";
-import { ShardError } from "../model/errors.ts";
 import { sortedDocument } from "../query/examiner.ts";
-import { mapQueryFields, queryHasPositions, queryHasWholeValue } from "../query/query_fields.ts";
+import { mapQueryFields } from "../query/query_fields.ts";
 import { type Rank, rankInSteps } from "../query/ranking.ts";
 import { StepQueue } from "../query/run.ts";
 import { type DatabaseContext, dispatch, type ShardReader } from "./dispatcher.ts";
@@ -22,7 +19,6 @@ import { readHolder } from "./range_read.ts";
 /** Dependencies of a {@linkcode QueryReader}. */
 export interface QueryReaderConfig {
   readonly reader: Pick<ShardReader, "get" | "atVersion">;
-  readonly features: ClusterFeatures;
   readonly clock: Clock;
 }
 
@@ -38,26 +34,10 @@ export class QueryReader {
 
   /** See `Database.query`. */
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
-    const { reader, features } = this.#config;
-    const refusal = this.#upgradeRefusal(options.query);
-    if (refusal !== undefined) return Promise.reject(new ShardError("upgrading", refusal));
-    if (queryHasPositions(options.query) && features.olderMember("arrayPaths") !== undefined) {
-      return this.#queryWithoutPositions(range, options);
-    }
-    return reader.atVersion(
+    return this.#config.reader.atVersion(
       { ...options, range },
       (at, context) => this.#queryAt(range, options, { at, context }),
     );
-  }
-
-  /** Returns the reason if an older member could not evaluate a query. */
-  #upgradeRefusal(query: Query): string | undefined {
-    const { features } = this.#config;
-    const refusal = query.totals === undefined ? undefined : features.refusal("totals");
-    if (refusal !== undefined) return refusal;
-    const older = queryHasWholeValue(query) ? features.olderMember("wholeValues") : undefined;
-    if (older === undefined) return undefined;
-    return `Cannot use the path . in a query: ${older} runs an older version; upgrade it first`;
   }
 
   async #queryAt(
@@ -77,10 +57,6 @@ export class QueryReader {
     const pin = options.snapshot ? undefined : replica.hold(readHolder, { version: at, range });
     try {
       const { query } = options;
-      // Older members round numbers, so all members do until the upgrade is complete.
-      const isLegacy = this.#config.features.olderMember("exactJson") !== undefined &&
-        !hasExactIndexes(replica.horizons.catalog);
-      if (isLegacy) return await run({ ...query, where: query.where.map(roundedCondition) });
       const found = await run({ ...query, rules: "exact" });
       if (!found.needsLegacyIndex) return found;
       // The query needs an index that an older release has built, and must follow the rules of that index.

@@ -6,7 +6,6 @@
 import type { KeyRange, SnapshotHolder } from "../api/database.ts";
 import { treeRange } from "../model/key_codec.ts";
 import type { WalkOptions } from "../model/range_walk.ts";
-import { refuseOlderHolder } from "./calls.ts";
 import { waitForDisk } from "./cold_reads.ts";
 import type { ReadContext, ShardCall, ShardRead } from "./dispatcher.ts";
 import { withRemoteTimeout } from "./remote_timeout.ts";
@@ -21,8 +20,6 @@ export interface RangeAt {
 export interface RangeReadSpec<Request, Result> {
   /** The name of the peer call. It never changes. */
   readonly name: string;
-  /** Set if every release serves the call. A peer that lacks it is then starting, and is retried. */
-  readonly isInEveryRelease?: boolean;
   /** Reads one shard, or all merged. Access filtering relies on it to stay within `request.range`. */
   read(request: Request, context: ReadContext): Result | Promise<Result>;
   /** Returns the request for one of several parts, to divide a size limit among them. */
@@ -57,14 +54,11 @@ export function rangeRead<Request extends RangeAt, Result>(
     async gather(request, placed, { clock, deadlineMs, onStep }) {
       const shards = placed.shardsOf(request.range);
       const payload = spec.split?.(request, shards.length) ?? request;
-      const parts = withRemoteTimeout(
+      const parts = await withRemoteTimeout(
         Promise.all(shards.map((shard) => shard.ask(call, payload, { deadlineMs, onStep }))),
         { clock, deadlineMs },
       );
-      return spec.merge(
-        await (spec.isInEveryRelease ? parts : parts.catch(refuseOlderHolder)),
-        request,
-      );
+      return spec.merge(parts, request);
     },
   };
 }

@@ -70,7 +70,6 @@ export const scanRead: ShardRead<ScanRequest, ScanResult> = {
 /** Counts the keys of a range. */
 export const countRead: RangeRead<RangeAt, number> = rangeRead({
   name: "count",
-  isInEveryRelease: true,
   async read(request, context) {
     let count = 0;
     await walkRange({ ...walkOf(request, context), isUnordered: true }, () => {

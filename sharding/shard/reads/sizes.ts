@@ -10,7 +10,6 @@ import { countBuffer, sumBy } from "../../../storage/env/mod.ts";
 import type { Database, GetResult, MeasureOptions } from "../api/database.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
-import { refuseOlderHolder } from "./calls.ts";
 import {
   type DatabaseContext,
   isPlaced,
@@ -38,7 +37,7 @@ const unpacedBytesMax = 262_144;
 const shardWaitMsMax = 1_000;
 const freshness = { kind: "eventual" } as const;
 
-/** Measures keys of one shard. It responds with null if that takes longer than `limitMs`. Known since peer protocol 19. */
+/** Measures keys of one shard. It responds with null if that takes longer than `limitMs`. */
 export const sizesCall: ShardCall<SizesRequest & { readonly limitMs?: number }, number | null> = {
   name: "sizes",
   answer({ limitMs, ...request }, { shard: { reads, gate }, clock, deadlineMs }) {
@@ -84,7 +83,7 @@ async function measureShard(
         placed.shardOf(request.keys[0]).ask(sizesCall, { ...request, ...limit }, {
           deadlineMs,
           freshness,
-        }).catch(refuseOlderHolder),
+        }),
     );
   const deadlineMs = briefDeadlineMs(source);
   try {
@@ -93,15 +92,7 @@ async function measureShard(
     });
     if (sizeBytes !== null) return sizeBytes;
   } catch (error) {
-    if (!(error instanceof ShardError && error.code === "upgrading")) {
-      return skipFailure(error) ?? 0;
-    }
-    // An older replica can only send the values themselves.
-    return await addSizes(
-      request,
-      source,
-      (key) => source.reads.get(key, { freshness, deadlineMs }).catch(skipFailure),
-    );
+    return skipFailure(error) ?? 0;
   }
   // The replica is available, but slow.
   return await ask(source.deadlineMs).catch(skipUnlessLate) ?? 0;

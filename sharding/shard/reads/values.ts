@@ -28,7 +28,7 @@ interface ValuesRequest extends KeysAt {
   readonly sizeBytesMax: number;
   /** Leaves `bytes` empty. */
   readonly keysOnly?: boolean;
-  /** Set if `keys` are the IDs of leases, whose records are read. It needs the feature `holderChecks`. */
+  /** Set if `keys` are the IDs of leases, whose records are read. */
   readonly areLeases?: boolean;
 }
 

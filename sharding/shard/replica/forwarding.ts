@@ -45,7 +45,7 @@ export interface ForwardingCounts {
 
 /** The route to the leader of a shard. */
 export interface LeaderRoute {
-  readonly calls: Pick<GroupCalls, "atLeaderOnce" | "leaderSupports" | "clock">;
+  readonly calls: Pick<GroupCalls, "atLeaderOnce" | "clock">;
   readonly group: GroupView;
   readonly counts?: ForwardingCounts;
 }
@@ -73,7 +73,7 @@ export function forward(
   const { calls, group, counts } = route;
   const { turn, isStep } = offer;
   const options = callOptionsOf(offer, deadlineMs);
-  if (turn?.hasSuccessors() && calls.leaderSupports(group, "writeSequences")) {
+  if (turn?.hasSuccessors() && group.leaderId !== undefined) {
     const sequence = new Sequence(route, options);
     const result = sequence.add(offer);
     if (result !== undefined) {
@@ -212,8 +212,7 @@ class Sequence {
     const { calls, group } = this.#route;
     await new Promise<void>((resolve) => calls.clock.defer(resolve));
     this.#isOpen = false;
-    // Another node may lead by now.
-    if (!calls.leaderSupports(group, "writeSequences")) throw notStarted();
+    if (group.leaderId === undefined) throw notStarted();
     const call = { kind: sequenceKind, group, question: this.#commands };
     return await calls.atLeaderOnce(call, this.#options);
   }

@@ -23,12 +23,7 @@
  *
  * @module
  */
-import {
-  type Endorsement,
-  type NodeId,
-  type PeerChannel,
-  peerSupports,
-} from "../../../consensus/mod.ts";
+import type { Endorsement, NodeId, PeerChannel } from "../../../consensus/mod.ts";
 import { ByteReader, ByteWriter, type Clock, type Deadline } from "../../../storage/env/mod.ts";
 import { toCallError } from "../model/failures.ts";
 import { readEndorsement, writeEndorsement } from "../rpc/endorsement_codec.ts";
@@ -99,7 +94,7 @@ export interface BatchedShard {
 
 /** Dependencies of a {@linkcode ReadIndexBatcher}. */
 export interface ReadIndexBatcherConfig {
-  readonly channel: Pick<PeerChannel, "call" | "handle" | "protocolOf">;
+  readonly channel: Pick<PeerChannel, "call" | "handle">;
   readonly clock: Clock;
   readonly oracle: SnapshotOracle;
 }
@@ -140,7 +135,7 @@ export class ReadIndexBatcher {
     return () => void this.#shards.delete(shard.group.groupId);
   }
 
-  /** Appends a read to the batch for its leader; undefined if that is unknown or does not support batches. */
+  /** Appends a read to the batch for its leader; undefined if that is unknown. */
   add(
     group: Pick<DataGroup, "groupId" | "leaderId" | "endorse">,
     target: ReadTarget,
@@ -153,7 +148,6 @@ export class ReadIndexBatcher {
     const { ofKeys, ofVersions } = isShort ? this.#shortBatches : this.#batches;
     const batches = isKey ? ofKeys : ofVersions;
     const batch = batches.get(leaderId) ?? this.#open(batches, leaderId);
-    if (batch === undefined) return undefined;
     const { out } = batch;
     out.varint(groupId);
     const endorsement = group.endorse?.();
@@ -167,11 +161,9 @@ export class ReadIndexBatcher {
     return batch;
   }
 
-  /** Returns whether the oracle's node leads a shard and supports `snapshot` calls. */
+  /** Returns whether the oracle's node leads a shard. */
   canAddSnapshot({ leaderId }: Pick<DataGroup, "leaderId">): boolean {
-    const { channel, oracle } = this.#config;
-    return leaderId !== undefined && leaderId === oracle.remoteId &&
-      peerSupports(channel, leaderId, "snapshotCalls");
+    return leaderId !== undefined && leaderId === this.#config.oracle.remoteId;
   }
 
   /** Adds a shard to the `snapshot` call of this turn; undefined if the read must draw and close separately. */
@@ -224,9 +216,8 @@ export class ReadIndexBatcher {
     return channel.call(request.nodeId, kind, request.body, { deadlineMs, isUrgent: true });
   }
 
-  #open(batches: Map<NodeId, OpenBatch>, nodeId: NodeId): OpenBatch | undefined {
-    const { channel, clock } = this.#config;
-    if (!peerSupports(channel, nodeId, "batchedReads")) return undefined;
+  #open(batches: Map<NodeId, OpenBatch>, nodeId: NodeId): OpenBatch {
+    const { clock } = this.#config;
     const { promise: response, resolve } = Promise.withResolvers<BatchResponse>();
     const batch: OpenBatch = { count: 0, deadlineMs: Infinity, out: new ByteWriter(512), response };
     batches.set(nodeId, batch);

@@ -43,7 +43,6 @@ import {
   type Catalog,
   emptyCatalog,
   type Engine,
-  hasExactIndexes,
   horizonOver,
   type Horizons,
   isCorruption,
@@ -310,11 +309,6 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   /** The indexes, partitions and drops, as applied. */
   get catalog(): Catalog {
     return this.#engine.applied.horizons.catalog ?? emptyCatalog;
-  }
-
-  /** True if it has an exact index, or has applied exact arithmetic since it opened. */
-  get usesExactJson(): boolean {
-    return this.#applier.hasExactArithmetic || hasExactIndexes(this.catalog);
   }
 
   catalogOf(): Catalog {

@@ -20,11 +20,9 @@
  */
 import {
   ConsensusError,
-  type Feature,
   type NodeId,
   PeerCallError,
   type PeerChannel,
-  peerSupports,
 } from "../../../consensus/mod.ts";
 import {
   ByteReader,
@@ -148,17 +146,6 @@ export class GroupCalls {
 
   get clock(): Clock {
     return this.#config.clock;
-  }
-
-  /** Returns whether the leader of a group is known, and supports a feature. */
-  leaderSupports({ leaderId }: LeaderView, feature: Feature): boolean {
-    return leaderId !== undefined && peerSupports(this.#config.channel, leaderId, feature);
-  }
-
-  /** Returns whether another node is connected, and lacks a feature. */
-  isOlder(nodeId: NodeId, feature: Feature): boolean {
-    const { channel } = this.#config;
-    return channel.isConnected(nodeId) && !peerSupports(channel, nodeId, feature);
   }
 
   /** Registers the handler of a kind of call for a group on this node. */

@@ -68,18 +68,13 @@ const quantileCount = 11;
 /** Counts the values in a sample, or in so many of its entries. */
 export async function countSample(
   { entries, weight, ageMs, changed }: Sample,
-  { countMax, isExact = false, slices }: {
-    readonly countMax: number;
-    /** Allows bigints, which a node before peer protocol 14 cannot print. */
-    readonly isExact?: boolean;
-    readonly slices: Slices;
-  },
+  { countMax, slices }: { readonly countMax: number; readonly slices: Slices },
 ): Promise<SampleCounts> {
   const sampledCount = Math.min(entries.length, countMax);
   const fields = new Map<string, FieldCounts<Map<Scalar, number>>>();
   for (let place = 0; place < sampledCount; place++) {
     const entry = entries[Math.floor(place * entries.length / sampledCount)];
-    for (const [field, { types, values }] of fieldsIn(entry, isExact)) {
+    for (const [field, { types, values }] of fieldsIn(entry)) {
       const counts = fields.get(field) ??
         { field, types: [] as FieldType[], presentCount: 0, values: new Map<Scalar, number>() };
       fields.set(field, counts);
@@ -99,7 +94,7 @@ export async function countSample(
 }
 
 /** Returns the fields of an entry by their names, with their types and values. */
-function fieldsIn({ key, document }: SampledEntry, isExact: boolean) {
+function fieldsIn({ key, document }: SampledEntry) {
   const found = new Map<string, { types: Set<FieldType>; values: Set<Scalar> }>();
   const note = (field: string, type: FieldType, value?: Scalar) => {
     const one = found.get(field) ?? { types: new Set(), values: new Set() };
@@ -110,7 +105,7 @@ function fieldsIn({ key, document }: SampledEntry, isExact: boolean) {
   const visit = (item: unknown, field: string): void => {
     if (typeof item === "string") return note(field, "text", bytesOfText(item));
     if (typeof item === "number") return note(field, "number", finite(item));
-    if (typeof item === "bigint") return note(field, "number", isExact ? item : Number(item));
+    if (typeof item === "bigint") return note(field, "number", item);
     if (typeof item === "boolean") return note(field, "boolean", item);
     if (item === null || item === undefined) return;
     if (field !== "") note(field, Array.isArray(item) ? "array" : "object");

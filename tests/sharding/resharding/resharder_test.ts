@@ -1,6 +1,5 @@
-import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { AdminCommand } from "../../../server/node/mod.ts";
-import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
@@ -191,20 +190,15 @@ Deno.test("The copy of a split or merge is no backlog of the archive", async () 
   await cluster.until(() => cluster.figures().gapCount === 1);
 });
 
-Deno.test("A split is refused while a member is away or older, and a dry run begins none", async () => {
+Deno.test("A split is refused while a member is unreachable, and a dry run begins none", async () => {
   await using cluster = await ArchivedCluster.open(names);
   await order(cluster, { ...split, isDry: true });
   equal(lastJobEvent(cluster), "");
-  const reasonOf = async () => {
-    await cluster.run(5_000);
-    const outcome = await cluster.member().run(split);
-    ok(!outcome.isDone);
-    return outcome.reason;
-  };
-  const image = cluster.kill("c");
-  match(await reasonOf(), /^c is unreachable/);
-  await cluster.start([["c", image]], { protocolVersion: 9 });
-  match(await reasonOf(), /^c runs an older version/);
+  cluster.kill("c");
+  await cluster.run(5_000);
+  const outcome = await cluster.member().run(split);
+  ok(!outcome.isDone);
+  match(outcome.reason, /^c is unreachable/);
 });
 
 Deno.test("An order to cancel the moves leaves a split alone", async () => {
@@ -212,18 +206,4 @@ Deno.test("An order to cancel the moves leaves a split alone", async () => {
   await order(cluster, split);
   equal((await cluster.member().run({ kind: "cancel", only: "moves" })).isDone, false);
   await cluster.until(() => servingAt(cluster).length === 2);
-});
-
-Deno.test("A program that does not know all steps of a split cannot join after one", async () => {
-  await using cluster = await ArchivedCluster.open(names, { protocolVersion: 14 });
-  await reshard(cluster, split);
-  const { node: { peers }, scheduler, soon } = cluster.member();
-  const nonce = "d".repeat(32);
-  const who = { name: "d", role: "data", zone: "", peerAddress: "d", apiUrl: "", nonce };
-  const ask = (protocolVersion?: number) =>
-    scheduler.until(peers.ask("b", "join", packBody({ ...who, protocolVersion }), soon));
-  for (const version of [undefined, 9]) {
-    await rejects(ask(version), { code: "refused", message: /upgrade it first/ });
-  }
-  await ask(10);
 });

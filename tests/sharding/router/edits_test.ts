@@ -3,8 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
 import type { Command, CommandResult } from "../../../sharding/shard/api/database.ts";
 import type { Mutation } from "../../../sharding/shard/commands/mutation.ts";
@@ -146,63 +145,6 @@ for (const open of [unplacedCluster, placedCluster]) {
     await checkClaims(cluster);
   });
 }
-
-Deno.test("Edits wait until every member has protocol 15, and then work without all of them", async () => {
-  await using cluster = ArchivedCluster.closed(["a", "b", "c"]);
-  const isArchiving = false;
-  await Promise.all([
-    cluster.start([["c", undefined]], { protocolVersion: 14, isArchiving }),
-    cluster.start([["a", undefined], ["b", undefined]], { isArchiving }),
-  ]);
-  const since = await commit(cluster, putJson("k", { v: 0 }));
-  const edits: Mutation[] = [increment("k"), merge("k", {}), {
-    op: "overwrite",
-    key: "k",
-    value: user(1),
-  }];
-  const expectRefusals = async () => {
-    const checked = transaction({
-      checks: [{ key: "k", where: ["v=0"] }],
-      mutations: [{ op: "delete", key: "k" }],
-    });
-    const ranged = transaction({
-      checks: [{ range: { start: "r" }, since }],
-      mutations: [{ op: "delete", key: "k" }],
-    });
-    for (const command of [checked, ranged, ...edits.map((edit) => mutate(edit))]) {
-      await rejects(run(cluster, command), { code: "upgrading" });
-    }
-  };
-  await expectRefusals();
-  // An older member that is down would stop at the command when it returns.
-  const disk = cluster.kill("c");
-  await cluster.run(4_000);
-  await expectRefusals();
-  await cluster.start([["c", disk]], { isArchiving });
-  await cluster.run(2_000);
-  // The first use waits for the meta group, but keeps its place in a batch.
-  const { node: { database }, soon, scheduler } = cluster.member();
-  const set = { op: "set", key: "k", value: user(5) } as const;
-  await scheduler.until(database.batch([{ ...set, op: "overwrite", value: user(1) }, set], soon));
-  cluster.kill("c");
-  await cluster.start([["a", cluster.kill("a")], ["b", cluster.kill("b")]], { isArchiving });
-  await cluster.run(4_000);
-  await commit(cluster, mutate(increment("k")));
-  equal(textOf(await valueOf(cluster, "k")), '{"v":6}');
-  const who = {
-    name: "d",
-    role: "data",
-    zone: "",
-    peerAddress: "d",
-    apiUrl: "",
-    nonce: "d".repeat(32),
-  };
-  const { node: { peers }, soon: deadline } = cluster.member();
-  await rejects(
-    scheduler.until(peers.ask("b", "join", packBody({ ...who, protocolVersion: 14 }), deadline)),
-    { code: "refused", message: /patches/ },
-  );
-});
 
 Deno.test("Watches, history and restores have the whole document after each edit, across a split", async () => {
   await using cluster = await unplacedCluster({ store: new TestStore(), shardCount: 1 });

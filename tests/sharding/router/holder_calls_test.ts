@@ -23,10 +23,9 @@ const bytesKind: HolderKind<number, Uint8Array> = {
 
 /** Node 1, which asks, and node 2, which holds group 2 and has closed version 7. */
 function pair(
-  { abandoned, protocol = 15, isSmall }: {
+  { abandoned, isSmall }: {
     abandoned?: AbandonedSpan;
     isSmall?: boolean;
-    protocol?: number;
   } = {},
 ) {
   const scheduler = new Scheduler();
@@ -54,7 +53,6 @@ function pair(
     const shard = { replica: { lifecycle: {}, closedVersion: 7, abandoned } } as RoutedShard;
     const holders = new HolderCalls({
       ...{ nodeId, calls, clock, metaGroup: new SetView(1) },
-      channel: { protocolOf: () => protocol },
       oracle: { known: 100 * nodeId, heard: (version) => wire.heard.push(version) },
       shardOf: (groupId) => nodeId === 2 && groupId === 2 ? shard : undefined,
     });
@@ -67,12 +65,10 @@ function pair(
   return { scheduler, wire, ask };
 }
 
-Deno.test("HolderCalls tells discarded versions only to nodes with peer protocol 15", async () => {
+Deno.test("HolderCalls tells discarded versions with an answer", async () => {
   const abandoned = { after: 1, before: 5 };
-  for (const [protocol, more] of [[14, {}], [15, { abandoned }]] as const) {
-    const { scheduler, ask } = pair({ abandoned, protocol });
-    deepEqual(await scheduler.until(ask(5)), { closedVersion: 7, ...more, answer: bytesOf(5) });
-  }
+  const { scheduler, ask } = pair({ abandoned });
+  deepEqual(await scheduler.until(ask(5)), { closedVersion: 7, abandoned, answer: bytesOf(5) });
 });
 
 Deno.test("HolderCalls.ask() tells the newest given version, and brings back the closed one", async () => {

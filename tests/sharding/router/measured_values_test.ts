@@ -1,5 +1,4 @@
 import { equal, ok } from "node:assert/strict";
-import { PeerCallError } from "../../../consensus/mod.ts";
 import { sizesCall } from "../../../sharding/shard/reads/sizes.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
 import { commit, keysIn, placedCluster } from "./placed_cluster.ts";
@@ -31,12 +30,6 @@ Deno.test("Database.measure() with shards on other nodes", async (test) => {
         ? context.clock.sleep(3_000).then(() => answer(request, context))
         : null;
     equal(await measure(slow), 600);
-  });
-  await test.step("reads the values from a replica of an older release", async () => {
-    equal(
-      await measure(() => Promise.reject(new PeerCallError("not_implemented", "unknown"))),
-      600,
-    );
   });
   await test.step("counts nothing for a silent shard, and leaves time for the others", async () => {
     cluster.world.hub.isolate("c");

@@ -14,7 +14,7 @@ function pair() {
   const scheduler = new Scheduler();
   const clock = new SimClock(scheduler);
   const handlers = new Map<number, (question: never) => Promise<unknown>>();
-  const wire = { silentSinceMs: Infinity, callCount: 0, reportCount: 0, protocol: 14 };
+  const wire = { silentSinceMs: Infinity, callCount: 0, reportCount: 0 };
   const observers: PeerObserver[] = [];
   const open = (nodeId: number) => {
     const told = { report: {} as Partial<NodeReport>, led: [] as number[], newsCount: 0 };
@@ -32,7 +32,6 @@ function pair() {
       },
       channel: {
         isConnected: () => true,
-        protocolOf: () => wire.protocol,
         onPeer: (observer) => void observers.push(observer),
         heardAtMs: () => Math.min(clock.monotonicMs(), wire.silentSinceMs),
       },
@@ -110,8 +109,6 @@ Deno.test("Neighbours repeats a changed report for a second, and then mostly sen
   deepEqual([await sentIn(1_000), await sentIn(500)], [[4, 4], [2, 0]]);
   reconnect();
   deepEqual(await sentIn(1_000), [4, 4]);
-  wire.protocol = 13;
-  deepEqual(await sentIn(4_000), [16, 16]);
 });
 
 Deno.test("Neighbours restores the shards of a silent node from its first short note", async () => {

@@ -1,7 +1,4 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
-import { protocolSince } from "../../../consensus/peers/protocol.ts";
-import { setLinks } from "../../server/backup/linked_history.ts";
-import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { all, keys, servingAt, setAll, textsAt } from "../resharding/resharded_cluster.ts";
 import { drop } from "../../support/sharding/partitioned_cluster.ts";
 import {
@@ -128,25 +125,4 @@ Deno.test("Nodes tell each other of their shards without the drops", async () =>
   await commit(cluster, drop("x".repeat(2_000)));
   const after = await sentInTwoSeconds();
   ok(before > 0 && after < before + 2_000, `${before}, then ${after}`);
-});
-
-Deno.test("A node without shards lets no older program join once something was dropped, or linked", async () => {
-  await using cluster = await placedCluster({ protocolVersion: 14 });
-  const { node: { peers }, scheduler, soon } = cluster.member("b");
-  const askOlder = (name: string, since: number = protocolSince.catalog) => {
-    const who = { name, role: "router", zone: "", peerAddress: name, apiUrl: "" };
-    const question = { ...who, nonce: name.repeat(32), protocolVersion: since - 1 };
-    return scheduler.until(peers.ask("a", "join", packBody(question), soon));
-  };
-  await askOlder("d");
-  await commit(cluster, drop("key"));
-  await cluster.run(500);
-  await rejects(askOlder("e"), { code: "refused", message: /upgrade it first/ });
-  await askOlder("f", protocolSince.links);
-  await commit(cluster, setLinks());
-  await cluster.run(500);
-  await rejects(askOlder("e", protocolSince.links), {
-    code: "refused",
-    message: /does not support links/,
-  });
 });

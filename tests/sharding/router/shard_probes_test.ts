@@ -103,17 +103,16 @@ Deno.test("A shard is suspect after a prepare whose deadline was too short for a
   ok(world.isSuspect);
 });
 
-Deno.test("Read locks last until the deadline, longer for a slow transaction, and for ever beside an older member", () => {
+Deno.test("Read locks last until the deadline, and longer for a slow transaction", () => {
   const { clock } = new World();
   const nowMs = clock.monotonicMs();
-  const lifetimeOf = (ageMs: number, leftMs: number, why?: string) => {
+  const lifetimeOf = (ageMs: number, leftMs: number) => {
     const times = { startMs: nowMs - ageMs, deadlineMs: nowMs + leftMs };
-    const part = partToPrepare(emptyPart.bytes, times, { clock, whyUnconfirmed: () => why });
+    const part = partToPrepare(emptyPart.bytes, times, clock);
     return partOf(part.slice()).readLockMs;
   };
   deepEqual(
     [lifetimeOf(0, 2_000), lifetimeOf(0, Infinity), lifetimeOf(11_000, 60_000)],
     [3_000, 10_000, 22_000],
   );
-  equal(lifetimeOf(0, 2_000, "n2 runs an older version"), undefined);
 });

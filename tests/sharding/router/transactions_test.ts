@@ -58,8 +58,6 @@ class World {
         clock: fixture.clock,
         random: new SeededRandom(at + 1),
         logger: silentLogger,
-        // `rounds_test.ts` has the other case.
-        whyUnconfirmed: (feature) => feature === "rounds" ? "a member is older" : undefined,
       });
       transactions.use(
         map,
@@ -371,10 +369,8 @@ Deno.test("A home that has ceded tells the outcome of its own attempts, and of n
 const expiringCount = 1_200;
 
 /** Opens a cluster in which a key expires every 0.4 ms, and deletes all keys meanwhile. */
-async function deleteExpiring(protocolVersion?: number) {
+async function deleteExpiring() {
   await using cluster = await unplacedCluster();
-  await cluster.start([["c", cluster.kill("c")]], { isArchiving: false, protocolVersion });
-  await cluster.run(3_000);
   const watch = await watchAt(cluster, "a");
   const mutations = Array.from(
     { length: expiringCount },
@@ -400,8 +396,4 @@ Deno.test("A deletion of a range commits while its keys expire, and counts those
   equal(ends.filter(({ kind }) => kind === "delete").length, result.deletedCount);
   equal(ends.length, expiringCount);
   equal(new Set(ends.map(({ key }) => key)).size, expiringCount);
-});
-
-Deno.test("A deletion of a range outlasts no expiry while a member is older", async () => {
-  await rejects(deleteExpiring(9), { code: "contended" });
 });

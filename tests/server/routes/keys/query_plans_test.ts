@@ -4,7 +4,6 @@
  * @module
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { PeerCallError } from "../../../../consensus/mod.ts";
 import type { AppConfig } from "../../../../server/http/context.ts";
 import { versionstampText } from "../../../../server/wire/times.ts";
 import { parseCondition, prefixRange, type QueryOptions } from "../../../../server/node/mod.ts";
@@ -128,25 +127,6 @@ Deno.test("groups that a scan can count are not refused for the entries of a wid
     const { body } = await send("GET", `/v1/kv?start=c/10013&end=c/2&group=m${index}`);
     deepEqual(body.groups ?? body, [0, 1, 2].map((value) => ({ value, count: 9 })));
   }
-});
-
-Deno.test("explain and advice go on while holders of an older version know of no catalog", async () => {
-  await using cluster = await placedCluster();
-  const { send, ask } = listsOf(cluster, { queryEntryCountMax: 10 });
-  await putAll(cluster, rows(30));
-  const { prototype, prototype: { ask: known } } = PlacedShard;
-  using stack = new DisposableStack();
-  stack.defer(() => void (prototype.ask = known));
-  let refusedCount = 0;
-  prototype.ask = function (this: PlacedShard, ...given: Parameters<typeof known>) {
-    if (given[0].name !== "catalog") return known.apply(this, given);
-    refusedCount++;
-    return Promise.reject(new PeerCallError("not_implemented", "Cannot answer"));
-  } as typeof known;
-  equal((await ask("explain&limit=1")).plan, "scan");
-  equal((await ask("where=m=1&count_only")).code, "query_too_large");
-  deepEqual((await send("GET", "/v1/admin/indexes")).body, { indexes: [] });
-  ok(refusedCount > 0);
 });
 
 Deno.test("conditions on the key leave partitions out", async () => {

@@ -161,13 +161,13 @@ Deno.test("groups show a segment that is not UTF-8 as bytes, and MessagePack has
   deepEqual(entries[0].value, { b: 2 });
 });
 
-Deno.test("a query is refused if the holder of a shard does not know queries", async () => {
+Deno.test("a query fails and releases its snapshot if a replica never starts to serve queries", async () => {
   await using cluster = await placedCluster();
   const send = clientOf(cluster);
   cluster.member("c").node.peers.handle("query", () => {
     throw new PeerCallError("not_implemented", "Cannot serve the request: no handler for query");
   });
-  equal((await send("GET", "/v1/kv?where=a")).body.code, "upgrading");
+  equal((await send("GET", "/v1/kv?where=a")).status, 503);
   ok(Array.isArray((await send("GET", "/v1/kv")).body.entries));
   deepEqual(cluster.member().node.database.holders().filter(({ kind }) => kind === "read"), []);
 });

@@ -3,22 +3,20 @@
  *
  * @module
  */
-import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { AppConfig } from "../../../../server/http/context.ts";
 import type { Mutation } from "../../../../server/node/mod.ts";
 import { parseExactJson } from "../../../../server/wire/exact_json.ts";
 import { unpackMessage } from "../../../../server/wire/message_pack.ts";
 import { versionstampText } from "../../../../server/wire/times.ts";
-import { queryRead } from "../../../../sharding/shard/reads/query.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { commit, placedCluster } from "../../../sharding/router/placed_cluster.ts";
-import { clientOf, fetchOf } from "../../../support/server/cluster_client.ts";
+import { fetchOf } from "../../../support/server/cluster_client.ts";
 import { ExactClient } from "../../../support/server/exact_client.ts";
 import { type Harness, harness, problem } from "../../../support/server/harness.ts";
 import { transaction } from "../../../support/sharding/entry_building.ts";
 import { createIndexes, loneNode } from "../../../support/sharding/indexed_cluster.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";
-import { ArchivedCluster } from "../../backup/archive_fixture.ts";
 
 const encoder = new TextEncoder();
 
@@ -186,34 +184,6 @@ Deno.test("invalid totals are refused with their parameter", async () => {
   }
   const headers = { accept: "application/x-ndjson" };
   await problem(await h.send("GET", "/v1/kv?sum=a", { headers }), 400, "invalid_request");
-});
-
-Deno.test("totals wait for the last member, and counts by one field do not", async () => {
-  await using cluster = ArchivedCluster.closed(["a", "b", "c"]);
-  await Promise.all([
-    cluster.start([["c", undefined]], { protocolVersion: 14, isArchiving: false }),
-    cluster.start([["a", undefined], ["b", undefined]], { isArchiving: false }),
-  ]);
-  await cluster.put("k", "1");
-  const send = clientOf(cluster);
-  for (const query of ["sum=a", "group=a,b"]) {
-    const { body } = await send("GET", `/v1/kv?${query}`);
-    equal(body.code, "upgrading");
-    match(body.detail, /c runs an older version/);
-  }
-  equal((await send("GET", "/v1/kv?group=a")).body.groups[0].count, 1);
-});
-
-Deno.test("totals fail if a holder ignores them", async () => {
-  const older = { found: [], groups: [], examinedCount: 1, matchedCount: 1, invalidCount: 0 };
-  const placed = { shardsOf: () => [{ ask: () => Promise.resolve(older) }] };
-  const query = { where: [], order: [], totals: { groupBy: [], measures: [] } };
-  const options = { query, at: 1, limit: 0, sizeBytesMax: 1_000, examinedCountMax: 10 };
-  const context = { clock: harness().clock, deadlineMs: 10_000 };
-  const request = [{ range: {}, options }, placed, context] as unknown;
-  await rejects(queryRead.gather(...request as Parameters<typeof queryRead.gather>), {
-    code: "upgrading",
-  });
 });
 
 interface Sale {

@@ -116,14 +116,9 @@ Deno.test("a check reads the whole value as a query does, on the server and in t
   equal(await client.get("/v1/kv/count"), `${Object.values(all).join("").length}`);
 });
 
-Deno.test("the path waits for the last member, and its unique index survives a restart", async () => {
+Deno.test("a unique index on the path . survives a restart", async () => {
   await using cluster = ArchivedCluster.closed(["a", "b", "c"], { shardCount: 2 });
-  await cluster.start(cluster.names.map((one) => [one, undefined]), {
-    isArchiving: false,
-    protocolVersion: 18,
-  });
-  for (const one of ["a", "b"]) await restart(cluster, one);
-  await cluster.run(3_000);
+  await cluster.start(cluster.names.map((one) => [one, undefined]), { isArchiving: false });
   const client = new ExactClient(cluster);
   await client.put("s/a", "5");
   const uses = [
@@ -131,13 +126,6 @@ Deno.test("the path waits for the last member, and its unique index survives a r
     () => client.send("POST /v1/txn", guardedAdd("s/a", [".>1"])),
     () => client.send("PUT /v1/admin/indexes?prefix=s/&fields=/1,.", '{"unique":true}'),
   ];
-  for (const use of uses) {
-    const { code, detail } = JSON.parse((await use()).text);
-    equal(code, "upgrading");
-    match(detail, /the path \. .*\bc\b/);
-  }
-  await restart(cluster, "c");
-  await cluster.run(3_000);
   for (const use of uses) ok((await use()).status < 300);
   await built(cluster);
   await restart(cluster, "b");

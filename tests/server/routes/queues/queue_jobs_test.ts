@@ -367,21 +367,15 @@ Deno.test("a payload's content type comes back unchanged", async () => {
   equal(await keyCount(h), 0);
 });
 
-Deno.test("beside an older member, jobs are stored as it expects", async () => {
+Deno.test("a job that was stored without an ID gets one with its first move", async () => {
   const h = harness();
-  Object.assign(h.server.context.cluster.features, {
-    isAvailable: () => false,
-    enable: () => Promise.reject(new ShardError("upgrading", "b runs an older version")),
-  });
-  await problem(await post(h, "/v1/txn", { mutations: [enqueue("a")] }), 503, "upgrading");
-  await add(h, "a", "?attempts=2");
+  const value = { bytes: new TextEncoder().encode("a"), contentType: "text/plain" };
+  const { bytes, contentType } = withTerms(value, termsOf(undefined));
+  const id = itemName({ due: 1, serial: "0000000a", tryCount: 0 });
+  const headers = { "content-type": contentType };
+  await h.send("PUT", `/v1/kv/jobs/${id}`, { body: bytes as BodyInit, headers });
   const item = await take(h);
-  const { entries } = await json(h, "GET /v1/kv");
-  deepEqual([item?.jobId, entries.length, entries[0].contentType], [
-    undefined,
-    1,
-    "application/x-ankylo-item",
-  ]);
+  deepEqual([item?.jobId, item?.value, (await job(h, id)).state], [id, "a", "running"]);
   await commit(h, [ack(item?.id), count]);
   equal(await keyCount(h), 0);
 });
@@ -447,14 +441,6 @@ Deno.test("a job that is leased to a poll whose client has just left costs no at
   beforeNextCommit(h, () => Promise.resolve(client.abort()));
   await h.send("POST", "/v1/queue/jobs/take?wait=1m", { signal: client.signal });
   equal((await take(h))?.tries, 1);
-});
-
-Deno.test("a job keeps its ID on a node that has not learned of job IDs yet", async () => {
-  const h = harness();
-  const { jobIds: [jobId] } = await commit(h, [enqueue(undefined, { attempts: 2 })]);
-  Object.assign(h.server.context.cluster.features, { isAvailable: () => false });
-  equal((await take(h))?.jobId, jobId);
-  equal((await job(h, jobId)).state, "running");
 });
 
 Deno.test("a dead job is not released or extended as if it were on its last attempt", async () => {

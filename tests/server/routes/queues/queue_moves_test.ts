@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { trackedPrefixLengthMax } from "../../../../server/queues/formats/job_keys.ts";
 import { itemName, withTerms } from "../../../../server/queues/formats/queue_item.ts";
 import { unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { ServedCluster } from "../../access/served_cluster.ts";
@@ -133,22 +134,6 @@ Deno.test("the last attempt can be extended and acknowledged", async () => {
   equal((await json(h, "GET /v1/kv?count_only")).count, 0);
 });
 
-Deno.test("while a member runs an older release, the last attempt stays in its queue", async () => {
-  const h = harness();
-  const { cluster } = h.server.context;
-  const mixed = otherNode(h, {
-    cluster: Object.assign(Object.create(cluster), {
-      features: { isAvailable: (feature: string) => feature !== "jobs" },
-      onAccess() {},
-    }),
-  });
-  await add(h, "a", "?attempts=1");
-  match(`${(await take(mixed, "?for=1s"))?.id}`, /^[0-9a-f-]{25}-01$/);
-  h.clock.advance(1_001);
-  equal(await take(h), undefined);
-  deepEqual(await depth(h), [0, 0, 0, 1]);
-});
-
 Deno.test("a repeated extension or release gets the first response", async () => {
   for (const query of ["", "?attempts=1"]) {
     const h = harness();
@@ -248,11 +233,13 @@ Deno.test("no redrive takes an item during its last attempt", async () => {
 
 Deno.test("a reason that does not fit beside the value is dropped, and the item goes on", async () => {
   const h = harness({ valueSizeBytesMax: 200 });
-  // With job IDs, the record has the reason.
-  Object.assign(h.server.context.cluster.features, { isAvailable: () => false });
-  await add(h, "x".repeat(200));
-  await release(h, { id: (await take(h))?.id, delay: 0, reason: "no" });
-  const item = await take(h);
+  // In a queue with job IDs, the record has the reason.
+  const queue = "q".repeat(trackedPrefixLengthMax);
+  await h.send("POST", `/v1/queue/${queue}`, { body: "x".repeat(200) });
+  const next = async () => await json(h, `POST /v1/queue/${queue}/take`);
+  const body = { id: (await next()).id, delay: 0, reason: "no" };
+  await json(h, `POST /v1/queues/${queue}/release`, { body });
+  const item = await next();
   deepEqual([item?.value.length, item?.reason], [200, undefined]);
 });
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { shownResult } from "../../../../server/access/gate.ts";
 import { restoreFolder } from "../../../../server/backup/restore/restored_folder.ts";
@@ -187,26 +187,6 @@ Deno.test("a restore makes the claims of combinations, and the index survives a 
   deepEqual((await node.node.checkIndexes()).faults, []);
   await restart(cluster, "a");
   await expectAll(cluster, [[put("c", 1, 2), "u/a"], [put("c", 1, 4)]]);
-});
-
-Deno.test("a unique index with several fields waits for every member, even an unreachable one", async () => {
-  await using cluster = ArchivedCluster.closed(["a", "b", "c"]);
-  await Promise.all([
-    cluster.start([["c", undefined]], { protocolVersion: 14, isArchiving: false }),
-    cluster.start([["a", undefined], ["b", undefined]], { isArchiving: false }),
-  ]);
-  await commit(cluster, createIndex("v/", '"a,b"', true));
-  await rejects(commit(cluster, createPair), /c runs an older version/);
-  const image = cluster.kill("c");
-  await cluster.run(4_000);
-  await rejects(commit(cluster, createPair), /c is unreachable/);
-  await cluster.start([["c", image]], { isArchiving: false });
-  await cluster.run(3_000);
-  await commit(cluster, createPair);
-  cluster.kill("c");
-  await restart(cluster, "a");
-  await cluster.run(4_000);
-  await commit(cluster, createIndex("w/", "a,b", true));
 });
 
 Deno.test("older releases cannot decode the declaration, which they would enforce on one field", () => {

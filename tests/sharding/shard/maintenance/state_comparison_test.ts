@@ -21,8 +21,6 @@ interface Timing {
   readonly everyMs?: number;
   readonly pauseMs?: number;
   readonly clock?: Clock;
-  /** The protocol of the learner. */
-  readonly protocol?: number;
 }
 
 const borders = ["key 12", "key 5"].map((key) => treeKeyOf(key));
@@ -41,14 +39,14 @@ class Member {
   onAsked = () => {};
 
   constructor(hub: MemoryHub, readonly nodeId: number, timing: Timing) {
-    const { everyMs = 0, pauseMs = 0, protocol } = timing;
+    const { everyMs = 0, pauseMs = 0 } = timing;
     const { clock } = hub;
     const logger = { log: (_level: string, event: string) => void this.logged.push(event) };
     this.driven = new DrivenReplica(new SetClock(), undefined, {
       retentionMs: 60_000,
       isFollower: nodeId !== 1,
     });
-    const transport = hub.transport(`n${nodeId}`, nodeId === 3 ? protocol : undefined);
+    const transport = hub.transport(`n${nodeId}`);
     this.channel = channelOver(transport, clock, logger);
     this.comparison = new StateComparison({
       nodeId,
@@ -152,37 +150,34 @@ Deno.test("StateComparison.compare() tells, counts and logs a member that holds 
   equal(leader.logged.includes("replicas_differ"), true);
 });
 
-for (const protocol of [18, 19]) {
-  Deno.test(`StateComparison.compare() finds a difference in any key, with protocol ${protocol}`, async () => {
-    for (const key of ["a", "key 11", "key 12", "key 4", "key 5", "z"]) {
-      await using fixture = await Fixture.open({ protocol });
-      const [{ comparison }, , { driven: { engine, replica } }] = fixture.members;
-      engine.write(treeKeyOf(key), replica.lastVersion, EntryKind.value, new Uint8Array(1), 0, 1);
-      const { differences } = await comparison.compare(fixture.soon);
-      deepEqual(differences.map(({ nodeId }) => nodeId), [3], key);
-      deepEqual(comparison.counts, { comparedCount: 2, differenceCount: 1, missedCount: 0 });
-      ok(comparison.difference?.includes("node 3"));
-    }
-  });
+Deno.test("StateComparison.compare() finds a difference in any key", async () => {
+  for (const key of ["a", "key 11", "key 12", "key 4", "key 5", "z"]) {
+    await using fixture = await Fixture.open();
+    const [{ comparison }, , { driven: { engine, replica } }] = fixture.members;
+    engine.write(treeKeyOf(key), replica.lastVersion, EntryKind.value, new Uint8Array(1), 0, 1);
+    const { differences } = await comparison.compare(fixture.soon);
+    deepEqual(differences.map(({ nodeId }) => nodeId), [3], key);
+    deepEqual(comparison.counts, { comparedCount: 2, differenceCount: 1, missedCount: 0 });
+    ok(comparison.difference?.includes("node 3"));
+  }
+});
 
-  Deno.test(`StateComparison.compare() holds a new version for each range, with protocol ${protocol}`, async () => {
-    await using fixture = await Fixture.open({ protocol });
-    const [leader, follower] = fixture.members;
-    const held: number[] = [];
-    follower.onAsked = () => {
-      held.push(...leader.driven.engine.holders().map(({ version }) => version));
-      const payload = leader.driven.seal(putText("key 7", `written ${held.length}`));
-      for (const { driven } of fixture.members) driven.apply(payload.slice());
-    };
-    deepEqual(await leader.comparison.compare(fixture.soon), { comparedCount: 2, differences: [] });
-    // An older member can only hash everything at once.
-    equal(held.length, protocol === 18 ? 1 : 3);
-    equal(new Set(held).size, held.length);
-  });
-}
+Deno.test("StateComparison.compare() holds a new version for each range", async () => {
+  await using fixture = await Fixture.open();
+  const [leader, follower] = fixture.members;
+  const held: number[] = [];
+  follower.onAsked = () => {
+    held.push(...leader.driven.engine.holders().map(({ version }) => version));
+    const payload = leader.driven.seal(putText("key 7", `written ${held.length}`));
+    for (const { driven } of fixture.members) driven.apply(payload.slice());
+  };
+  deepEqual(await leader.comparison.compare(fixture.soon), { comparedCount: 2, differences: [] });
+  equal(held.length, 3);
+  equal(new Set(held).size, held.length);
+});
 
-Deno.test("StateComparison.compare() uses ranges while a member of unknown version is away", async () => {
-  await using fixture = await Fixture.open({ protocol: 18 });
+Deno.test("StateComparison.compare() uses ranges while a member is unreachable", async () => {
+  await using fixture = await Fixture.open();
   const [leader, follower, learner] = fixture.members;
   await learner.channel.close();
   while (leader.channel.isConnected(learner.nodeId)) await fixture.clock.sleep(5);
@@ -261,11 +256,10 @@ Deno.test("StateComparison finishes a hash that takes hours, and stops waiting f
       clock,
       everyMs: hourMs,
       pauseMs: 2 * hourMs,
-      protocol: 18,
     });
     const [{ comparison, driven }, follower] = fixture.members;
-    // A large value ends a slice.
-    const payload = driven.seal(putText("large", "x".repeat(20_000)));
+    // A large value in the first range ends a slice.
+    const payload = driven.seal(putText("a", "x".repeat(20_000)));
     for (const member of fixture.members) member.driven.apply(payload.slice());
     follower.isBehind = true;
     await clock.sleep(6.5 * hourMs);

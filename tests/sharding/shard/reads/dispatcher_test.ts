@@ -1,10 +1,8 @@
-import { deepEqual, equal, rejects } from "node:assert/strict";
-import { PeerCallError } from "../../../../consensus/mod.ts";
+import { deepEqual, equal } from "node:assert/strict";
 import { catalogRead } from "../../../../sharding/shard/reads/catalog.ts";
 import { type DatabaseContext, dispatch } from "../../../../sharding/shard/reads/dispatcher.ts";
 import { remembersRead } from "../../../../sharding/shard/reads/key.ts";
 import { rangeReads, readCalls } from "../../../../sharding/shard/reads/registry.ts";
-import { countRead } from "../../../../sharding/shard/reads/scan.ts";
 import { emptyCatalog } from "../../../../storage/mod.ts";
 
 /** Returns a context with two placed shards that record their calls. */
@@ -55,14 +53,6 @@ Deno.test("A key read goes to a replica if shards are placed while it waits for 
   placed.isPlaced = true;
   equal(await reading, true);
   deepEqual(sent, ['remembers {"key":"k","id":{}}']);
-});
-
-Deno.test("An unknown call fails with `upgrading`, unless every release serves it", async () => {
-  const { context } = twoShards(() => Promise.reject(new PeerCallError("not_implemented", "")));
-  await rejects(async () => await dispatch(rangeReads.conflicts, page, context), {
-    code: "upgrading",
-  });
-  await rejects(async () => await dispatch(countRead, page, context), { code: "not_implemented" });
 });
 
 Deno.test("The calls that released peers send are each served once", () => {

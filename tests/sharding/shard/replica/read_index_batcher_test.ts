@@ -11,7 +11,7 @@ const mark = { mark: 7, index: 3 };
 
 /** Returns a batcher that calls itself. Group 1 answers at once, 2 never, and 3 fails. Node 9 is older. */
 function open(
-  { protocol = 14, oracle = {} }: { protocol?: number; oracle?: Partial<SnapshotOracle> } = {},
+  { oracle = {} }: { oracle?: Partial<SnapshotOracle> } = {},
 ): { batcher: ReadIndexBatcher; scheduler: Scheduler; clock: SimClock } {
   const scheduler = new Scheduler();
   const clock = new SimClock(scheduler);
@@ -26,7 +26,6 @@ function open(
         ok(answer);
         return answer(target, body, options);
       },
-      protocolOf: (nodeId) => nodeId === 9 ? 13 : protocol,
     },
     oracle: {
       remoteId: 1,
@@ -59,12 +58,11 @@ Deno.test("ReadIndexBatcher answers a read although others wait, fail or name no
   }
 });
 
-Deno.test("ReadIndexBatcher adds no read to a batch that has left, or for an older peer", async () => {
+Deno.test("ReadIndexBatcher adds no read to a batch that has left", async () => {
   const { batcher, scheduler, clock } = open();
   const first = batcher.add({ groupId: 2, leaderId: 1 }, 5, Infinity);
   await scheduler.until(clock.sleep(1));
   notEqual(batcher.add({ groupId: 1, leaderId: 1 }, 5, Infinity), first);
-  equal(batcher.add({ groupId: 1, leaderId: 9 }, 5, Infinity), undefined);
   await scheduler.until(clock.sleep(100));
 });
 
@@ -83,7 +81,7 @@ Deno.test("ReadIndexBatcher does not give up on reads while all of them wait", a
 Deno.test("ReadIndexBatcher shares a snapshot call within a turn, and never one that has left", async () => {
   const heard: number[] = [];
   const oracle = { heard: (version: number) => void heard.push(version) };
-  const { batcher, scheduler, clock } = open({ protocol: 16, oracle });
+  const { batcher, scheduler, clock } = open({ oracle });
   const add = (groupId: number) => batcher.addSnapshot({ groupId, leaderId: 1 }, Infinity);
   const requests = [2, 1, 2, 3].map(add);
   deepEqual(requests.map((request) => request?.place), [0, 1, 0, 2]);
@@ -106,7 +104,7 @@ Deno.test("ReadIndexBatcher closes no snapshot if the leader lease ends while th
     holdsLease = false;
     return 5;
   };
-  const { batcher, scheduler, clock } = open({ protocol: 16, oracle: { giveOne } });
+  const { batcher, scheduler, clock } = open({ oracle: { giveOne } });
   batcher.serve({
     group: { groupId: 4, isLeader: true, holdsLease: () => holdsLease },
     leader: {
@@ -120,19 +118,15 @@ Deno.test("ReadIndexBatcher closes no snapshot if the leader lease ends while th
   deepEqual([version, marks], [5, [undefined]]);
 });
 
-Deno.test("ReadIndexBatcher sends a snapshot call only to a current oracle that leads the shard", () => {
-  equal(
-    open({ protocol: 15 }).batcher.addSnapshot({ groupId: 1, leaderId: 1 }, Infinity),
-    undefined,
-  );
-  const { batcher } = open({ protocol: 16 });
+Deno.test("ReadIndexBatcher sends a snapshot call only to an oracle that leads the shard", () => {
+  const { batcher } = open();
   for (const leaderId of [2, undefined]) {
     equal(batcher.addSnapshot({ groupId: 1, leaderId }, Infinity), undefined);
   }
 });
 
 Deno.test("ReadIndexBatcher returns a snapshot's version in time if all its shards are blocked", async () => {
-  const { batcher, scheduler, clock } = open({ protocol: 16 });
+  const { batcher, scheduler, clock } = open();
   batcher.serve({
     group: { groupId: 4, isLeader: true, holdsLease: () => true },
     leader: { readIndexNow: () => undefined, readIndex: () => new Promise(() => {}) },
