@@ -38,7 +38,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # The tests of earlier releases
+          fetch-depth: 0 # The tests of the previous release
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -8,6 +8,8 @@ import { readdirSync } from "node:fs";
 import type { Outcome } from "../../deploy/release/programs.ts";
 import { packPython } from "../../deploy/release/python.ts";
 import { connect } from "../../client/mod.ts";
+import { readChangelog } from "../compat/changelog.ts";
+import { unexplainedRemovals } from "../compat/removals.ts";
 import { withNode } from "../server/cli/harness.ts";
 import { authority, issue, mount } from "../support/certificate_authority.ts";
 import { commandFlags } from "../support/command_process.ts";
@@ -63,10 +65,11 @@ Deno.test(
     }),
 );
 
-Deno.test("Python: the public names of every release still exist", needsPython, async () => {
-  const current = (await checkout.run([python, `${testFolder}/surface.py`])).split("\n");
+Deno.test("Python: the changelog names every public name that is gone", needsPython, async () => {
+  const current = new Set((await checkout.run([python, `${testFolder}/surface.py`])).split("\n"));
   const recorded = Deno.readTextFileSync(`${root}tests/compat/python_surface.txt`).trim();
-  deepEqual(recorded.split("\n").filter((entry) => !current.includes(entry)), []);
+  const { changes } = readChangelog();
+  deepEqual(unexplainedRemovals(recorded.split("\n"), { current, changes }), []);
 });
 
 Deno.test("Python: ruff accepts all code", needsPython, async () => {

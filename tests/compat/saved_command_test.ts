@@ -1,7 +1,7 @@
 /**
- * Operators save the output of `serve --print-command` in service files, so the permissions and flags that a release
- * printed must start the current code. `commands/` holds such output, with shell variables in place of paths and ports.
- * Never edit those files: a failure means that the code needs a permission that deployed commands do not grant.
+ * Operators save the output of `serve --print-command` in service files, so the permissions and flags that the previous
+ * release printed must start the current code. `commands/` holds such output, with shell variables in place of paths and
+ * ports. Only a release replaces those files: a failure means that the code needs a permission that deployed commands do not grant.
  *
  * @module
  */
@@ -15,7 +15,7 @@ import { Gateway } from "../server/etcd/gateway_client.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { ServerProcess } from "../support/server_process.ts";
 import { withFolder } from "../support/temporary_folder.ts";
-import { isLongRun, isSweep } from "../support/share.ts";
+import { isLongRun } from "../support/share.ts";
 
 const checkout: string = resolve(fileURLToPath(import.meta.url), "../../..");
 
@@ -67,38 +67,31 @@ async function request(url: string, init?: RequestInit): Promise<string> {
   return body;
 }
 
-for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226", "d7ca4cf5", "cbd86c57"]) {
-  Deno.test(`a command printed by ${release} serves through an HTTP worker`, {
-    // Later permissions include those of bf0fbaca.
-    ignore: !isSweep && !["ca9cb042", "bf0fbaca"].includes(release),
-  }, () =>
-    withSavedCommand(`${release}_http_worker`, async (url) => {
-      await untilHolds(async () =>
-        match(await request(`${url}/metrics`), /^ankylo_thread_requests_total\{.*front.*\} [1-9]/m)
-      );
-    }));
+Deno.test("a saved command serves through an HTTP worker", () =>
+  withSavedCommand("http_worker", async (url) => {
+    await untilHolds(async () =>
+      match(await request(`${url}/metrics`), /^ankylo_thread_requests_total\{.*front.*\} [1-9]/m)
+    );
+  }));
 
-  Deno.test({
-    name: `a command printed by ${release} runs data threads and writes a backup`,
-    ignore: !(release === "ca9cb042" ? isLongRun : isSweep),
-    fn: () =>
-      withSavedCommand(`${release}_data_threads`, async (url) => {
-        const output = async (...args: string[]) =>
-          (await cli([...args, "--url", url, "-o", "json"])).stdout;
-        await until("the second thread", async () => /"node1\.2"/.test(await output("members")));
-        await until("a full backup", async () => /"full"/.test(await output("backup", "list")));
-      }),
-  });
-}
+Deno.test(
+  "a saved command runs data threads and writes a backup",
+  { ignore: !isLongRun },
+  () =>
+    withSavedCommand("data_threads", async (url) => {
+      const output = async (...args: string[]) =>
+        (await cli([...args, "--url", url, "-o", "json"])).stdout;
+      await until("the second thread", async () => /"node1\.2"/.test(await output("members")));
+      await until("a full backup", async () => /"full"/.test(await output("backup", "list")));
+    }),
+);
 
-for (const release of ["9159f226", "d7ca4cf5", "cbd86c57"]) {
-  Deno.test(
-    `a command printed by ${release} serves etcd's API`,
-    { ignore: !isLongRun },
-    () =>
-      withSavedCommand(`${release}_etcd`, async (_, etcdUrl) => {
-        const { kvs } = await new Gateway(etcdUrl).call("kv/range", { key: "greeting" });
-        equal(kvs[0].value, "hello");
-      }),
-  );
-}
+Deno.test(
+  "a saved command serves etcd's API",
+  { ignore: !isLongRun },
+  () =>
+    withSavedCommand("etcd", async (_, etcdUrl) => {
+      const { kvs } = await new Gateway(etcdUrl).call("kv/range", { key: "greeting" });
+      equal(kvs[0].value, "hello");
+    }),
+);

@@ -1,5 +1,6 @@
 /**
- * Lists the public surface of this checkout. As a program, it adds new entries to `surface.txt` and removes none:
+ * Lists the public surface of this checkout. `surface.txt` has that of the previous release, and this program replaces it
+ * when a release is made:
  *
  * ```
  * deno run -A tests/compat/surface.ts
@@ -164,6 +165,6 @@ function* sourceEntries(): Generator<string> {
 }
 
 if (import.meta.main) {
-  const entries = new Set([...recordedSurface(), ...await currentSurface()]);
+  const entries = await currentSurface();
   Deno.writeTextFileSync(listUrl, `${[...entries].sort().join("\n")}\n`);
 }

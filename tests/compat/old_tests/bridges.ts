@@ -5,7 +5,7 @@
  *
  * - A fixture that imports the server's internals must change with them, so its current version is used. Names that
  *   the current version lacks still come from the old one. All other fixtures are those of the release.
- * - An internal name that has moved to another file is imported from there. `renamed` lists those that have changed.
+ * - An internal name that has moved to another file is imported from there.
  * - An internal name that no longer exists throws when it is called, so the other tests of the file still run.
  * - A public entry point is never redirected.
  *
@@ -22,12 +22,6 @@ export const currentTests = "current_tests";
 
 const publicPaths: readonly string[] = Object.values(project.exports).map((path) => join(path));
 
-/** The current names of internal exports that the tests of a release import. */
-const renamed: ReadonlyMap<string, string> = new Map([
-  ["pieceName", "segmentName"],
-  ["putPoint", "putRestorePoint"],
-]);
-
 /** Returns the code of each bridge by the path that it replaces. Bridges are one folder below the root. */
 export function bridgesOf(sources: Sources): Map<string, string> {
   const exported = new Map([...sources.keys()].map((path) => [path, exportsOf(sources, path)]));
@@ -43,15 +37,11 @@ export function bridgesOf(sources: Sources): Map<string, string> {
       .filter((name) => !exported.get(current)?.has(name));
     if (!isFixture && sources.has(path) && missing.length === 0) continue;
     const lines = missing.map((name) => {
-      const currentName = isFixture ? name : renamed.get(name) ?? name;
-      const binding = currentName === name ? name : `${currentName} as ${name}`;
-      const candidates = [...exported.keys()].filter((other) =>
-        exported.get(other)?.has(currentName)
-      );
+      const candidates = [...exported.keys()].filter((other) => exported.get(other)?.has(name));
       const origin = isFixture ? path : nearest(path, candidates);
       return origin === undefined
         ? `export function ${name}() { throw new Error("${path} no longer exports ${name}"); }`
-        : `export { ${binding} } from "../${origin}";`;
+        : `export { ${name} } from "../${origin}";`;
     });
     if (sources.has(current)) lines.unshift(`export * from "../${current}";`);
     bridges.set(path, lines.join("\n"));

@@ -6,14 +6,14 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, rmSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { earlierReleases, type Release } from "./releases.ts";
+import { readChangelog, type Release } from "../changelog.ts";
 
 /** The root of the project, with a final slash. */
 export const root: string = fileURLToPath(new URL("../../../", import.meta.url));
 
 /** Returns the newest release before this checkout; undefined if the history lacks it, as in a shallow clone. */
 export function previousRelease(): Release | undefined {
-  const [release] = earlierReleases(Deno.readTextFileSync(`${root}CHANGELOG.md`));
+  const release = readChangelog().previous;
   const { status } = spawnSync("git", ["cat-file", "-e", release.revision], { cwd: root });
   return status === 0 ? release : undefined;
 }

@@ -1,22 +1,21 @@
 /**
- * `deno task compat [--release VERSION] [TEXT...]`: runs the client and CLI tests of earlier releases, unchanged,
- * against the working tree. `TEXT` selects files by path.
+ * `deno task compat [TEXT...]`: runs the client and CLI tests of the previous release, unchanged, against the working
+ * tree. `TEXT` selects files by path.
  *
  * Each test in `known_failures.ts` runs in a process of its own, because a failure can leave timers and replaced
  * globals behind. The others share a process with those of neighboring files.
  *
  * @module
  */
-import { parseArgs } from "node:util";
 import { mapOnAllCores, print, stopChildrenOnSignal } from "../../gate/processes.ts";
 import { runTests, type TestRun } from "../../gate/test_run.ts";
 import { defaultSeed } from "../../support/run_settings.ts";
+import { readChangelog, type Release } from "../changelog.ts";
 import type { Batch } from "./batch.ts";
 import { currentTests } from "./bridges.ts";
 import { knownFailures } from "./known_failures.ts";
-import { earlierReleases, type Release } from "./releases.ts";
 import { buildTree, type Tree } from "./tree.ts";
-import { problemsOfBatch, problemsOfListed, titleOf } from "./verdict.ts";
+import { problemsOfBatch, problemsOfListed, problemsOfQuotations, titleOf } from "./verdict.ts";
 
 const batchFileCount = 12;
 const batchMsMax = 1_800_000;
@@ -24,13 +23,8 @@ const batchMsMax = 1_800_000;
 const testMsMax = 600_000;
 const listedTestMsMax = 60_000;
 
-const { values, positionals: texts } = parseArgs({
-  options: { release: { type: "string" } },
-  allowPositionals: true,
-});
-
 function isSelected(path: string): boolean {
-  return texts.length === 0 || texts.some((text) => path.includes(text));
+  return Deno.args.length === 0 || Deno.args.some((text) => path.includes(text));
 }
 
 function runBatch({ folder }: Tree, batch: Batch): Promise<TestRun> {
@@ -47,8 +41,9 @@ function runBatch({ folder }: Tree, batch: Batch): Promise<TestRun> {
 async function check(release: Release): Promise<string[]> {
   const { version } = release;
   const tree = buildTree(release);
-  const listed = knownFailures.filter(({ releases }) => releases.includes(version))
-    .flatMap(({ tests }) => Object.entries(tests)).filter(([path]) => isSelected(path))
+  const listed = knownFailures.flatMap(({ tests }) => Object.entries(tests)).filter(([path]) =>
+    isSelected(path)
+  )
     .flatMap(([path, names]) => names.map((name) => ({ path, name })));
   const isLoadable = (path: string): boolean =>
     !listed.some((test) => test.path === path && test.name === "the file loads");
@@ -78,22 +73,17 @@ async function check(release: Release): Promise<string[]> {
   print(
     `${version}: ${passed} passed, ${failed} failed, ${ignored} ignored, ${listed.length} listed`,
   );
-  return problems.map((problem) => `${version}: ${problem}`);
+  return problems;
 }
 
 stopChildrenOnSignal();
-const changelog = Deno.readTextFileSync(new URL("../../../CHANGELOG.md", import.meta.url));
-const releases = earlierReleases(changelog);
-const named = [values.release ?? [], ...knownFailures.map(({ releases }) => releases)].flat();
-const problems = named.filter((name) => !releases.some(({ version }) => version === name))
-  .map((name) => `${name}: not an earlier release in the changelog`);
-for (const release of releases) {
-  if ((values.release ?? release.version) !== release.version) continue;
-  problems.push(...await check(release));
-}
+const { changes, previous } = readChangelog();
+const problems = [...problemsOfQuotations(knownFailures, changes), ...await check(previous)];
 for (const problem of problems) print(problem);
 if (problems.length > 0) {
-  print("FAILED. Fix each failure, or update tests/compat/old_tests/known_failures.ts.");
-  print("To run one file again: deno task compat --release VERSION PATH");
+  print(
+    "FAILED. Fix each failure, or explain it in the changelog and list it in known_failures.ts.",
+  );
+  print("To run one file again: deno task compat PATH");
   Deno.exit(1);
 }

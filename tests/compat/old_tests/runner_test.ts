@@ -1,25 +1,36 @@
-import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
+import { deepEqual, equal, match, throws } from "node:assert/strict";
 import project from "../../../deno.json" with { type: "json" };
 import type { TestResult } from "../../support/test_results.ts";
+import { readChangelog } from "../changelog.ts";
 import { bridgesOf } from "./bridges.ts";
-import { earlierReleases } from "./releases.ts";
-import { problemsOfBatch, problemsOfListed, type Report } from "./verdict.ts";
+import { knownFailures } from "./known_failures.ts";
+import { problemsOfBatch, problemsOfListed, problemsOfQuotations, type Report } from "./verdict.ts";
 
 function reportOf(...outcomes: TestResult["outcome"][]): Report {
   const results = outcomes.map((outcome) => ({ name: "t", path: "a", outcome, isStep: false }));
   return { succeeded: !outcomes.includes("failed"), results };
 }
 
-Deno.test("a new section of the changelog adds the previous release to the compat task", () => {
-  const sections = "## 0.5.0\n\nText\n\n## 0.3.0\n\nCommit abc, text\n\n## 0.2.0\n";
-  deepEqual(earlierReleases(`## 0.6.0 (unreleased)\n\n${sections}`), [
-    { version: "0.5.0", revision: "v0.5.0" },
-    { version: "0.3.0", revision: "abc" },
-  ]);
-  throws(() => earlierReleases("# Changelog\n"), /no release/);
-  const changelog = Deno.readTextFileSync(new URL("../../../CHANGELOG.md", import.meta.url));
-  equal(/^## (\S+)/m.exec(changelog)?.[1], project.version);
-  ok(earlierReleases(changelog).some(({ revision }) => revision === "d7ca4cf5"));
+Deno.test("the second section of the changelog names the previous release", () => {
+  const sections = "## 0.5.0\n\nWrapped\n  text\n\n## 0.3.0\n\nCommit abc, text\n\n## 0.2.0\n";
+  deepEqual(readChangelog(sections), {
+    changes: "0.5.0 Wrapped text ",
+    previous: { version: "0.3.0", revision: "abc" },
+  });
+  deepEqual(readChangelog(`## 0.6.0 (unreleased)\n\n${sections}`).previous, {
+    version: "0.5.0",
+    revision: "v0.5.0",
+  });
+  throws(() => readChangelog("# Changelog\n"), /no previous release/);
+  equal(readChangelog().changes.split(" ")[0], project.version);
+});
+
+Deno.test("every known failure quotes one change in the changelog", () => {
+  deepEqual(problemsOfQuotations(knownFailures, readChangelog().changes), []);
+  const problemCounts = ["`a` is gone", "is gone", "`c` is gone", ""].map((change) =>
+    problemsOfQuotations([{ change, tests: {} }], "`a` is gone. `b` is gone.").length
+  );
+  deepEqual(problemCounts, [0, 1, 1, 1]);
 });
 
 Deno.test("an unlisted failure, a crash and a file without tests fail the compat task", () => {
@@ -39,7 +50,7 @@ Deno.test("a listed test that passes or does not exist fails the compat task", (
 Deno.test("bridges follow internal names, and hide no loss of a public one", () => {
   const sources = {
     "tests/a_test.ts": [
-      'import { kept, moved as alias, pieceName, removed, type Gone } from "../server/old.ts";',
+      'import { kept, moved as alias, removed, type Gone } from "../server/old.ts";',
       'import { connect } from "../client/mod.ts";',
       'import { start, stop } from "./harness.ts";',
       'import { examples } from "./examples.ts";',
@@ -49,7 +60,7 @@ Deno.test("bridges follow internal names, and hide no loss of a public one", () 
     "current_tests/harness.ts": "export async function start() {}",
     "current_tests/examples.ts": "export const examples = [];",
     "server/old.ts": 'export { other as kept } from "./other.ts";',
-    "server/cli/new.ts": "export class moved {}\nexport function segmentName() {}",
+    "server/cli/new.ts": "export class moved {}",
     "client/mod.ts": "",
     "client/private.ts": "export const connect = 1;\nexport const removed = 1;",
   };
@@ -58,7 +69,6 @@ Deno.test("bridges follow internal names, and hide no loss of a public one", () 
   deepEqual([...bridges.values()].flatMap((code) => code.split("\n")), [
     'export * from "../server/old.ts";',
     'export { moved } from "../server/cli/new.ts";',
-    'export { segmentName as pieceName } from "../server/cli/new.ts";',
     'export function removed() { throw new Error("server/old.ts no longer exports removed"); }',
     'export * from "../current_tests/harness.ts";',
     'export { stop } from "../tests/harness.ts";',

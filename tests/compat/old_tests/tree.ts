@@ -4,13 +4,12 @@
  * @module
  */
 import { execFileSync } from "node:child_process";
-import { constants, copyFileSync, existsSync, readdirSync, rmSync } from "node:fs";
+import { copyFileSync, existsSync, readdirSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import project from "../../../deno.json" with { type: "json" };
+import type { Release } from "../changelog.ts";
 import { bridgesOf, currentTests } from "./bridges.ts";
-import { flatCode, flatPath } from "./flat_layout.ts";
 import { archiveOf, git, root } from "./history.ts";
-import type { Release } from "./releases.ts";
 
 /** A folder in which the tests of a release run. */
 export interface Tree {
@@ -25,8 +24,7 @@ export function buildTree(release: Release): Tree {
   // Tests run the manual's examples.
   const archive = archiveOf(release, ["tests", "docs"]);
   rmSync(folder, { recursive: true, force: true });
-  const isFlat = git("ls-tree", release.revision, "client/core").length === 0;
-  copyWorkingTree(folder, { isFlat });
+  copyWorkingTree(folder);
   execFileSync("tar", ["-x", "-C", folder], { input: archive });
   const paths = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((path) => /\.[jt]s$/.test(path)).sort();
@@ -35,19 +33,13 @@ export function buildTree(release: Release): Tree {
   return { folder, testPaths };
 }
 
-function copyWorkingTree(folder: string, { isFlat }: { readonly isFlat: boolean }): void {
+function copyWorkingTree(folder: string): void {
   const listed = git("ls-files", "-z", "--cached", "--others", "--exclude-standard", ":!docs");
   for (const path of new TextDecoder().decode(listed).split("\0").slice(0, -1)) {
     if (!existsSync(root + path)) continue;
-    const target = `${folder}/${
-      (isFlat ? flatPath(path) : path).replace(/^tests\b/, currentTests)
-    }`;
+    const target = `${folder}/${path.replace(/^tests\b/, currentTests)}`;
     Deno.mkdirSync(dirname(target), { recursive: true });
-    // Fails if two topic folders have a file of the same name.
-    copyFileSync(root + path, target, constants.COPYFILE_EXCL);
-    if (isFlat && path.endsWith(".ts")) {
-      Deno.writeTextFileSync(target, flatCode(path, Deno.readTextFileSync(target)));
-    }
+    copyFileSync(root + path, target);
   }
 }
 

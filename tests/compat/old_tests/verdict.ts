@@ -4,6 +4,7 @@
  * @module
  */
 import type { TestResult } from "../../support/test_results.ts";
+import type { KnownFailure } from "./known_failures.ts";
 
 /** What one `deno test` reported. */
 export interface Report {
@@ -34,4 +35,10 @@ export function problemsOfListed({ succeeded, results }: Report, title: string):
   const outcome = results.find((test) => titleOf(test) === title)?.outcome;
   if (outcome === "ignored") return [];
   return [`stale entry, the test ${outcome ? "passes" : "does not exist"}: ${title}`];
+}
+
+/** Returns a problem for each known failure that does not quote exactly one place in the changes. */
+export function problemsOfQuotations(failures: readonly KnownFailure[], changes: string): string[] {
+  return failures.filter(({ change }) => changes.split(change).length !== 2)
+    .map(({ change }) => `not exactly once in the first section of the changelog: ${change}`);
 }

@@ -98,22 +98,6 @@ export const intendedDifferences: readonly Intended[] = [
     hides: /\.warnings\.(json_as_text|append_breaks_json|merge_\w+|window_ignored|unknown_field)$/,
   },
   {
-    reason: "0.6.0 warns of a body that a route does not read",
-    setups: /previous/,
-    hides: /\.warnings\.body_ignored$/,
-  },
-  {
-    reason: "0.6.0 refuses an unread body that would restrict a write",
-    setups: /previous/,
-    omits: ({ inputs = [], body }) =>
-      inputs.includes("undeclared body") && partAt(body, "where") !== undefined,
-  },
-  {
-    reason: "0.6.0 adds the path . for the whole value",
-    setups: /previous/,
-    omits: ({ query, body }) => /"-?\.[">]/.test(JSON.stringify([query, body])),
-  },
-  {
     reason: "Messages may be reworded; programs rely on codes and fields",
     setups: /previous/,
     hides: /\.detail$/,
