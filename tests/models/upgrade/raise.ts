@@ -20,7 +20,10 @@ interface State {
   readonly mark: "absent" | "written" | "synced";
   readonly wasUsed: boolean;
   readonly process: "old" | "new" | "refused";
+  readonly restartCount: number;
 }
+
+const restartCountMax = 3;
 
 export function raise(mistake?: RaiseMistake): Model<State> {
   return {
@@ -30,6 +33,7 @@ export function raise(mistake?: RaiseMistake): Model<State> {
       mark: "absent",
       wasUsed: false,
       process: "new",
+      restartCount: 0,
     },
     nameOf: (state) => JSON.stringify(state),
     steps: (state) => stepsOf(state, mistake),
@@ -55,7 +59,9 @@ function stepsOf(before: State, mistake: RaiseMistake | undefined): Step<State>[
       (mistake === "used_before_sync" && mark === "written");
     if (mayUse && isCommitted && !wasUsed) add("use the new version", { wasUsed: true });
   }
-  const crashed = { isApplied: false, mark: mark === "synced" ? mark : "absent" } as const;
+  if (before.restartCount === restartCountMax) return steps;
+  const restartCount = before.restartCount + 1;
+  const crashed = { restartCount, isApplied: false, mark: mark === "synced" ? mark : "absent" } as const;
   add("restart with the new release", { ...crashed, process: "new" }, true);
   const old = mark === "synced" ? "refused" : "old";
   add("restart with the old release", { ...crashed, process: old }, true);
