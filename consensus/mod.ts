@@ -21,7 +21,6 @@ export type { LogRecord } from "./log/record.ts";
 export { checkLogKeys, segmentsIn } from "./log/recovery.ts";
 export type { NewestSegment } from "./log/segment.ts";
 export { slowSyncMs } from "./log/sync_latency.ts";
-export { type Feature, peerSupports, versionSupports } from "./peers/protocol.ts";
 export { ignoreCallFailure, isCallFailure, PeerCallError } from "./peers/calls.ts";
 export { PeerChannel, type PeerChannelStatistics } from "./peers/channel.ts";
 export { type ClockView, ClusterTime } from "./peers/cluster_time.ts";

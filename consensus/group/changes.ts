@@ -242,7 +242,6 @@ export class GroupChanges {
     const successors = this.successors();
     const faster = node.followers().filter(({ nodeId, syncMs, heardAtMs }) =>
       successors.includes(nodeId) && nowMs - heardAtMs < options.electionTimeoutMs &&
-      // Older releases do not report their latency.
       (syncMs === undefined ? isStalled : fasterFactor * syncMs < ownMs)
     );
     if (faster.length === 0 || this.#slowAlone?.term !== node.term) this.#slowAlone = undefined;
@@ -255,19 +254,11 @@ export class GroupChanges {
 
   /**
    * Returns the sync latency that this leader's commits will wait for: its own, or that of the fastest quorum.
-   *
-   * It is 0 while a voter runs a protocol before 14. As the next oracle, that voter would not wait for an
-   * extended window to pass, and keys would expire early.
    */
   commitSyncMs(): number {
     const { node, nodeId, log, clock, options } = this.#group;
     const heardMs = clock.monotonicMs() - options.electionTimeoutMs;
     const alive = node.followers().filter(({ heardAtMs }) => heardAtMs >= heardMs);
-    const hasOlderVoter = alive.some(({ nodeId: id, note, syncMs }) =>
-      // It has answered a heartbeat without reporting its latency.
-      note !== undefined && syncMs === undefined && node.membership.voters.includes(id)
-    );
-    if (hasOlderVoter) return 0;
     const syncMsOf = (id: NodeId) => alive.find((one) => one.nodeId === id)?.syncMs ?? Infinity;
     const quorumMs = -quorumValue(node.membership, (id) => id === nodeId ? 0 : -syncMsOf(id));
     const { lastMs } = log.syncLatency;

@@ -90,7 +90,7 @@ export class FlowControl {
     // Entries that the slowest lagging follower has applied for each new one.
     let ratioMin = Infinity;
     for (const { nodeId, matchIndex, appliedIndex, syncMs = 0 } of this.#source.followers()) {
-      // Older releases do not report what they have applied.
+      // It is unknown until the follower has responded to a heartbeat.
       const index = appliedIndex ?? matchIndex;
       let sample = this.#samples.get(nodeId) ?? newSample(index, nowMs);
       if (nowMs - sample.laggedAtMs > recoveredMs) sample = newSample(sample.index, nowMs);

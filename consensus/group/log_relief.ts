@@ -14,7 +14,6 @@
  */
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../peers/channel.ts";
-import { peerSupports } from "../peers/protocol.ts";
 import { dataVotersOf } from "../raft/membership.ts";
 import type { GroupHostConfig, GroupState } from "./state.ts";
 
@@ -26,7 +25,7 @@ const empty = new Uint8Array(0);
 
 /** The parts of a host that flush requests use. */
 export interface ReliefPeers {
-  readonly channel: Pick<PeerChannel, "call" | "handle" | "isConnected" | "protocolOf">;
+  readonly channel: Pick<PeerChannel, "call" | "handle" | "isConnected">;
   readonly groups: ReadonlyMap<number, { flushFor(index: number): Promise<void> }>;
 }
 
@@ -62,7 +61,6 @@ export class LogRelief {
     out.varint(index);
     const options = { deadlineMs: nowMs + repeatMs, isNotification: true };
     for (const id of voters) {
-      if (!peerSupports(this.#channel, id, "flushRequests")) continue;
       // The log asks again while it stays pinned.
       this.#channel.call(id, callKind, out.view(), options).catch(() => {});
     }

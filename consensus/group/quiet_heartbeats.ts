@@ -16,7 +16,6 @@
  */
 import { buggify, ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../peers/channel.ts";
-import { peerSupports } from "../peers/protocol.ts";
 import type { NodeId } from "../raft/types.ts";
 import { type RaftGroupOptions, raftGroupOptions } from "./options.ts";
 import type { QuietHost, QuietMember, SentHeartbeat } from "./quiet_member.ts";
@@ -36,7 +35,7 @@ const sweepMs = 800;
 
 /** The parts of a host that shared heartbeats use. */
 export interface QuietPeers {
-  readonly channel: Pick<PeerChannel, "call" | "handle" | "isConnected" | "protocolOf">;
+  readonly channel: Pick<PeerChannel, "call" | "handle" | "isConnected">;
   readonly ticker: GroupTicker;
   readonly groups: ReadonlyMap<number, { readonly quiet: QuietMember | undefined }>;
 }
@@ -74,13 +73,8 @@ export class QuietHeartbeats implements QuietHost, Ticked {
     return this.#peers.channel.isConnected(nodeId);
   }
 
-  serves(followers: readonly { readonly nodeId: NodeId }[]): boolean {
-    const { channel, groups } = this.#peers;
-    for (const { nodeId } of followers) {
-      const isOlder = !peerSupports(channel, nodeId, "batchedReads");
-      if (isOlder && channel.isConnected(nodeId)) return false;
-    }
-    return groups.size >= groupCountMin;
+  get isServing(): boolean {
+    return this.#peers.groups.size >= groupCountMin;
   }
 
   sendSoon(member: QuietMember): void {

@@ -29,8 +29,8 @@ export interface QuietHost {
   readonly isCrowded: boolean;
   readonly hasManyGroups: boolean;
   isConnected(nodeId: NodeId): boolean;
-  /** Returns whether a group with these followers can use shared heartbeats. */
-  serves(followers: readonly { readonly nodeId: NodeId }[]): boolean;
+  /** Whether the node has enough groups to share heartbeats. */
+  readonly isServing: boolean;
   /** Sends a heartbeat at the end of this turn. */
   sendSoon(member: QuietMember): void;
   /** Sends heartbeats for as long as the group serves reads. */
@@ -144,6 +144,6 @@ export class QuietMember implements QuietReads, SleepPolicy {
   }
 
   get #isShared(): boolean {
-    return this.#parts.host.serves(this.followers);
+    return this.#parts.host.isServing;
   }
 }

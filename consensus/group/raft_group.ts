@@ -28,7 +28,6 @@ import type { ByteWriter, Deadline, DurationStatistics } from "../../storage/env
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { PeerChannel } from "../peers/channel.ts";
-import { versionSupports } from "../peers/protocol.ts";
 import { isLoneVoter } from "../raft/membership.ts";
 import type { Message } from "../raft/message.ts";
 import type { EntryLoad, FollowerStatus, Ready } from "../raft/ready.ts";
@@ -373,9 +372,7 @@ export class RaftGroup<Result> implements Ticked {
   /** Returns the endorsement for a request that goes to the leader now. It must not serve reads that begin later. */
   endorse(): Endorsement | undefined {
     const { leaderId, endorsement } = this.#group.node;
-    if (leaderId === undefined || this.#isStopped) return undefined;
-    const protocol = this.#shared.peers?.channel.protocolOf(leaderId) ?? 0;
-    return versionSupports(protocol, "endorsements") ? endorsement : undefined;
+    return leaderId === undefined || this.#isStopped ? undefined : endorsement;
   }
 
   /** Does what `confirmRead` does, but trusts no lease: for answers that must hold whatever clocks do. */

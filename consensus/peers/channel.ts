@@ -54,7 +54,7 @@ import {
 } from "./many.ts";
 import { checkMessage, encodeMessage, readMessage } from "./message_codec.ts";
 import type { Lane, PeerAddress, Transport, TransportIdentity } from "./transport.ts";
-import { protocolSince, protocolVersionMax } from "./protocol.ts";
+import { protocolVersionMax } from "./protocol.ts";
 import { RelayTransport } from "./relay.ts";
 import { Slab } from "./slab.ts";
 
@@ -137,7 +137,7 @@ const callMsMax = 86_400_000;
 // On the wire since version 3: never renumber.
 const askFailed = 0;
 const askAnswered = 1;
-/** On the wire, as the time left of a notification. Nodes before version 14 respond anyway, which is ignored. */
+/** On the wire, as the time left of a notification. */
 const noResponseMs = 0;
 
 /** The channel of one node to all others. */
@@ -271,7 +271,7 @@ export class PeerChannel {
     return this.#transport.protocolVersionMax;
   }
 
-  /** Returns the version of the protocol that a node speaks with this one; the oldest if it is not connected. */
+  /** Returns the protocol version of the last connection to a node; the oldest if there has been none. */
   protocolOf(nodeId: NodeId): number {
     return this.#transport.protocolOf(nodeId);
   }
@@ -305,9 +305,9 @@ export class PeerChannel {
     }
     const lane = message.kind === "append" ? this.#lanes.forAppend(groupId, message) : "control";
     const item = { target: message.to, lane, kind: itemKinds.raft };
-    this.#gatherer.add(item, (out, version) => {
+    this.#gatherer.add(item, (out) => {
       out.varint(groupId);
-      encodeMessage(out, message, version);
+      encodeMessage(out, message);
     });
   }
 
@@ -374,8 +374,7 @@ export class PeerChannel {
       : Math.min(Math.ceil(options.deadlineMs - nowMs), callMsMax);
     const head = { incarnation: this.#sentCalls.incarnation, kind };
     const part = { number, tag: leftMs, body };
-    const isGathered = options.isGathered === true && lane === "control" &&
-      this.protocolOf(target) >= protocolSince.batchedCalls;
+    const isGathered = options.isGathered === true && lane === "control";
     if (isGathered) {
       this.#gatheredAtMs.set(target, nowMs);
       this.#gather(target, head, part);
@@ -439,11 +438,10 @@ export class PeerChannel {
 
   #answerPing(source: NodeId, reader: ByteReader): void {
     if (!this.#connected.has(source)) return;
-    // Older nodes send nothing, and want nothing.
-    const sentMicros = reader.remaining === 0 ? undefined : reader.u64();
+    const sentMicros = reader.u64();
     const told = this.#clocks?.tell();
     this.#gatherer.add({ target: source, lane: "control", kind: itemKinds.pong }, (out) => {
-      if (sentMicros === undefined || told === undefined) return;
+      if (told === undefined) return;
       out.u64(sentMicros);
       out.u64(told.wallMicros);
       out.u64(told.timeMicros);
@@ -492,12 +490,12 @@ export class PeerChannel {
     this.#logger.log("warn", "peer_frame_malformed", { source, reason: error.message });
   }
 
-  #take(source: NodeId, { kind, body, version }: FrameItem): void {
+  #take(source: NodeId, { kind, body }: FrameItem): void {
     const reader = new ByteReader(body);
     switch (kind) {
       case itemKinds.raft: {
         const groupId = reader.varint();
-        const message = readMessage(reader, version);
+        const message = readMessage(reader);
         if (message.from !== source) {
           throw new MalformedBytesError(
             `Received a message of node ${message.from} on the connection of node ${source}`,

@@ -8,10 +8,10 @@
  * 2 call    identity | varint length, kind of call | varint milliseconds left, 0 for no response | body
  * 3 answer  identity of the call | body
  * 4 failure identity of the call | code, text, details (calls.ts)
- * 5 ping    u64 microseconds of the sender's monotonic clock; nothing from older nodes
- * 6 pong    the same | u64 wall clock | u64 time of the cluster, 0 for none; nothing to older nodes
- * 7 run_many, 8 answer_many  many calls of one kind, and many answers (many.ts); since version 13
- * 9 relay   a packet of a tunnel (relay_wire.ts), which never reaches the channel; since version 15
+ * 5 ping    u64 microseconds of the sender's monotonic clock
+ * 6 pong    the same | u64 wall clock | u64 time of the cluster, 0 for none; nothing without clocks
+ * 7 run_many, 8 answer_many  many calls of one kind, and many answers (many.ts)
+ * 9 relay   a packet of a tunnel (relay_wire.ts), which never reaches the channel
  * identity  u64 incarnation of the caller | varint number
  * ```
  *

@@ -33,9 +33,11 @@ import {
 } from "./handshake.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { TransportIdentity } from "./transport.ts";
-import { protocolSince, protocolVersionMin } from "./protocol.ts";
+import { protocolVersionMin } from "./protocol.ts";
 import { tlsModeAdvice } from "./stream_deno.ts";
 
+const versionAdvice =
+  "upgrade one release at a time and finalize each upgrade, or stop all nodes first";
 const secretAdvice = "to change it, restart all members with the old one in " +
   "--previous-cluster-secret-file before any drops it";
 
@@ -70,8 +72,6 @@ export type Standing = "member" | "removed" | "unknown";
 /** A cluster secret. */
 export interface PeerSecret {
   readonly secret: string;
-  /** Replaces `secret` on connections with a protocol version before `decodedSecret`. */
-  readonly legacySecret?: string;
 }
 
 /** Options of a {@linkcode PeerGreeter}. */
@@ -118,14 +118,14 @@ export class PeerGreeter {
     if (challenge.version < protocolVersionMin || challenge.version > hello.versionMax) {
       throw new HandshakeRefusedError(`it uses protocol version ${challenge.version}`);
     }
-    const { nodeId, clusterId, version } = challenge;
+    const { nodeId, clusterId } = challenge;
     const isWanted = nodeId === wantedId && clusterId === identity.clusterId;
     if (wantedId !== undefined && !isWanted) {
       throw new HandshakeRefusedError(`it is node ${nodeId}, and not node ${wantedId}`);
     }
-    connection.send(proofOf(provenBytes("dialer", hello, challenge), secret, version));
+    connection.send(proofOf(provenBytes("dialer", hello, challenge), secret));
     const proof = listenerProof(await received(connection));
-    if (!isEqual(proof, proofOf(provenBytes("listener", hello, challenge), secret, version))) {
+    if (!isEqual(proof, proofOf(provenBytes("listener", hello, challenge), secret))) {
       throw new HandshakeRefusedError("it does not know the cluster secret");
     }
     return challenge;
@@ -149,7 +149,8 @@ export class PeerGreeter {
     if (version === undefined) {
       const theirs = `peer protocol versions ${hello.versionMin} to ${hello.versionMax}`;
       const own = `${protocolVersionMin} to ${this.versionMax}`;
-      refuse(connection, `node ${hello.nodeId} supports ${theirs}, but this node supports ${own}`);
+      const found = `node ${hello.nodeId} supports ${theirs}, but this node supports ${own}`;
+      refuse(connection, `${found}; ${versionAdvice}`);
     }
     if (identity.nodeId === 0 && hello.purpose !== "ask") {
       refuse(connection, "this node has not joined a cluster yet", { isPassing: true });
@@ -164,25 +165,20 @@ export class PeerGreeter {
     connection.send(encodeChallenge(challenge));
     const answer = await received(connection);
     const proven = provenBytes("dialer", hello, challenge);
-    const secret = this.secrets.find((known) => isEqual(answer, proofOf(proven, known, version)));
+    const secret = this.secrets.find((known) => isEqual(answer, proofOf(proven, known)));
     if (secret === undefined) {
       // A node that only asks has no id yet.
       const who = hello.nodeId === 0 ? "a new node" : `node ${hello.nodeId}`;
       refuse(connection, `${who} does not know the cluster secret; ${secretAdvice}`);
     }
-    const proof = proofOf(provenBytes("listener", hello, challenge), secret, version);
+    const proof = proofOf(provenBytes("listener", hello, challenge), secret);
     connection.send(encodeWelcome(proof));
     return { hello, version };
   }
 }
 
-function proofOf(
-  bytes: Uint8Array,
-  { secret, legacySecret = secret }: PeerSecret,
-  version: number,
-): Uint8Array {
-  const key = version < protocolSince.decodedSecret ? legacySecret : secret;
-  return createHmac("sha256", key).update(bytes).digest();
+function proofOf(bytes: Uint8Array, { secret }: PeerSecret): Uint8Array {
+  return createHmac("sha256", secret).update(bytes).digest();
 }
 
 function isEqual(proof: Uint8Array, wanted: Uint8Array): boolean {

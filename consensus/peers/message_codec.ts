@@ -5,8 +5,7 @@
  * u8 kind | varint from | varint to | varint term | fields of the kind, in the order of message.ts
  * ```
  *
- * Numbers are varints, booleans one byte. Some fields of heartbeats and of responses depend on the
- * protocol version (`protocol.ts`).
+ * Numbers are varints, booleans one byte.
  *
  * @module
  */
@@ -14,7 +13,6 @@ import { type ByteReader, type ByteWriter, MalformedBytesError } from "../../sto
 import { decodeMembership, encodeMembership } from "../raft/membership.ts";
 import type { Message, MessageHead } from "../raft/message.ts";
 import type { Entry, EntryKind } from "../raft/types.ts";
-import { protocolSince } from "./protocol.ts";
 import { Slab } from "./slab.ts";
 
 // On the wire since version 1: never renumber. `stored` is not among them: a node sends it to itself only.
@@ -37,7 +35,7 @@ const membershipSizeBytesMax = 65_536;
 const payloads = new Slab();
 
 /** Encodes a message. */
-export function encodeMessage(out: ByteWriter, message: Message, version: number): void {
+export function encodeMessage(out: ByteWriter, message: Message): void {
   if (message.kind === "stored") {
     throw new TypeError("Cannot send a message of kind stored to another node");
   }
@@ -54,7 +52,7 @@ export function encodeMessage(out: ByteWriter, message: Message, version: number
     case "preVoteResponse":
     case "voteResponse":
       out.u8(message.isGranted ? 1 : 0);
-      if (version < protocolSince.handoverNotes || message.handoverNote === undefined) return;
+      if (message.handoverNote === undefined) return;
       return out.varint(message.handoverNote);
     case "append":
       out.varint(message.previousIndex);
@@ -75,14 +73,13 @@ export function encodeMessage(out: ByteWriter, message: Message, version: number
       out.varint(message.safeIndex);
       out.varint(message.round);
       out.u8(message.isQuiet ? 1 : 0);
-      if (version < protocolSince.heartbeatNotes) return;
       out.varint(message.note);
       return out.varint(message.noteIndex);
     case "heartbeatResponse":
       out.varint(message.round);
       out.varint(message.durableIndex);
-      if (version >= protocolSince.heartbeatNotes) out.varint(message.note);
-      if (version < protocolSince.followerLoad || message.appliedIndex === undefined) return;
+      out.varint(message.note);
+      if (message.appliedIndex === undefined) return;
       out.varint(message.appliedIndex);
       return out.varint(message.syncMs ?? 0);
     case "snapshot":
@@ -95,11 +92,11 @@ export function encodeMessage(out: ByteWriter, message: Message, version: number
 }
 
 /** Decodes the rest of a reader as a message. Payloads are copies. @throws {MalformedBytesError} */
-export function readMessage(reader: ByteReader, version: number): Message {
+export function readMessage(reader: ByteReader): Message {
   const kind = kinds[reader.u8()];
   if (kind === undefined) throw new MalformedBytesError("Invalid message: unknown kind");
   const head = { from: reader.varint(), to: reader.varint(), term: reader.varint() };
-  const message = readBody(reader, { kind, head, version });
+  const message = readBody(reader, kind, head);
   reader.expectEnd();
   return message;
 }
@@ -118,11 +115,7 @@ export function checkMessage(message: Message): void {
   }
 }
 
-function readBody(
-  reader: ByteReader,
-  given: { kind: typeof kinds[number]; head: MessageHead; version: number },
-): Message {
-  const { kind, head, version } = given;
+function readBody(reader: ByteReader, kind: typeof kinds[number], head: MessageHead): Message {
   // Spreading the head takes longer than reading the whole message.
   const { from, to, term } = head;
   switch (kind) {
@@ -135,7 +128,7 @@ function readBody(
     case "preVoteResponse":
     case "voteResponse": {
       const isGranted = readFlag(reader);
-      if (version < protocolSince.handoverNotes || reader.remaining === 0) {
+      if (reader.remaining === 0) {
         return { kind, from, to, term, isGranted };
       }
       return { kind, from, to, term, isGranted, handoverNote: reader.varint() };
@@ -163,15 +156,15 @@ function readBody(
       const safeIndex = reader.varint();
       const round = reader.varint();
       const isQuiet = readFlag(reader);
-      const note = version < protocolSince.heartbeatNotes ? 0 : reader.varint();
-      const noteIndex = version < protocolSince.heartbeatNotes ? 0 : reader.varint();
+      const note = reader.varint();
+      const noteIndex = reader.varint();
       return { kind, from, to, term, commitIndex, safeIndex, round, isQuiet, note, noteIndex };
     }
     case "heartbeatResponse": {
       const round = reader.varint();
       const durableIndex = reader.varint();
-      const note = version < protocolSince.heartbeatNotes ? 0 : reader.varint();
-      if (version < protocolSince.followerLoad || reader.remaining === 0) {
+      const note = reader.varint();
+      if (reader.remaining === 0) {
         return { kind, from, to, term, round, durableIndex, note };
       }
       const appliedIndex = reader.varint();

@@ -31,7 +31,7 @@ import {
   type Timer,
 } from "../../storage/env/mod.ts";
 import type { NodeId } from "../raft/types.ts";
-import { protocolSince, protocolVersionMax } from "./protocol.ts";
+import { protocolVersionMax } from "./protocol.ts";
 import {
   decodePacket,
   encodePacket,
@@ -270,7 +270,7 @@ export class RelayTransport implements Transport {
       return this.#passOpen(packet, this.#peers.get(target)?.tunnel?.route[1] ?? target);
     }
     if (type === packetTypes.ping) this.#relayed.pinged(packet, route[place + 1]);
-    if (this.#canRelay(route[place + 1])) this.#pass(packet, lane);
+    if (this.#neighbors.has(route[place + 1])) this.#pass(packet, lane);
     else if (type !== packetTypes.close) {
       this.#pass({ type: packetTypes.close, id, route: route.toReversed() });
     }
@@ -288,12 +288,8 @@ export class RelayTransport implements Transport {
   /** Sends a packet to the node after this one on its route. Returns whether the transport took it. */
   #pass(packet: RelayPacket, lane: Lane = "control"): boolean {
     const nextId = packet.route[packet.route.indexOf(this.#nodeId) + 1];
-    return this.#canRelay(nextId) && this.#direct.send(nextId, encodePacket(packet), lane, true);
-  }
-
-  #canRelay(nodeId: NodeId): boolean {
-    const version = this.renegotiated.get(nodeId) ?? this.#direct.protocolOf(nodeId);
-    return this.#neighbors.has(nodeId) && version >= protocolSince.relay;
+    return this.#neighbors.has(nextId) &&
+      this.#direct.send(nextId, encodePacket(packet), lane, true);
   }
 
   #take({ type, id, route, payload }: Required<RelayPacket>, lane: Lane): void {
@@ -393,7 +389,7 @@ export class RelayTransport implements Transport {
       route: [this.#nodeId, peer.nodeId],
       payload: Uint8Array.of(this.protocolVersionMax),
     };
-    const relays = [...this.#neighbors].filter((nodeId) => this.#canRelay(nodeId));
+    const relays = [...this.#neighbors].filter((nodeId) => this.#neighbors.has(nodeId));
     const { tickCount } = attempt;
     const round = tickCount > eagerTickCount ? tickCount / slowTickCount : tickCount;
     for (let count = 0; count < Math.min(relays.length, neighborsPerAttempt); count++) {

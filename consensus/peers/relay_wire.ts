@@ -18,7 +18,7 @@
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
 import type { NodeId } from "../raft/types.ts";
 import { itemKinds } from "./frames.ts";
-import { protocolSince } from "./protocol.ts";
+import { protocolVersionMin } from "./protocol.ts";
 
 // On the wire since version 15: never renumber.
 export const packetTypes = {
@@ -51,7 +51,7 @@ export function isPacket(frame: Uint8Array): boolean {
 /** Returns the frame of a packet. */
 export function encodePacket({ type, id, route, payload }: RelayPacket): Uint8Array {
   const out = new ByteWriter(64 + (payload?.length ?? 0));
-  out.u8(protocolSince.relay);
+  out.u8(protocolVersionMin);
   out.u8(itemKinds.relay);
   const lengthAt = out.reserve(4);
   out.u8(type);

@@ -105,7 +105,6 @@ export class TcpTransport implements Transport {
     this.#refusals = new RefusalNotes(options.logger);
     this.#greeter = new PeerGreeter({
       secret: options.secret,
-      legacySecret: options.legacySecret,
       previous: options.previousSecret,
       versionMax: options.protocolVersionMax ?? protocolVersionMax,
     });
@@ -509,8 +508,6 @@ export interface TcpTransportOptions {
   readonly listen: string;
   /** The cluster secret; may be empty on loopback. */
   readonly secret: string;
-  /** The secret as earlier releases read it from the same file, if it differs. */
-  readonly legacySecret?: string;
   /** Also accepted, and tried if a node refuses `secret`. */
   readonly previousSecret?: PeerSecret;
   readonly tls?: PeerTls;

@@ -2,8 +2,8 @@
  * Keeps the IDs of unnamed root tokens constant when the cluster secret changes.
  *
  * The longest-serving member that has such a token records its naming key (`token_ids.ts`) in the meta group, and all
- * nodes use that key from then on. Recording needs protocol 17 on all members. Until then, a node derives the key as
- * older releases do, from the secret before any rotation, and keeps it in the file `NAMING`.
+ * nodes use that key from then on. Until then, a node derives the key from the secret before any rotation, and keeps it
+ * in the file `NAMING`.
  *
  * @module
  */
@@ -115,8 +115,7 @@ export class TokenNaming {
   /** Without a rotation, the record can wait indefinitely. */
   get #job(): JobState {
     if (!this.#isDue || this.#key === this.#currentKey) return {};
-    const advice =
-      "finalize the upgrade on all members, and until then give new members, standbys " +
+    const advice = "restore the quorum, and until then give new members, standbys " +
       "and restored clusters the old secret in --previous-cluster-secret-file";
     return { failure: this.#whyUnrecorded && `${this.#whyUnrecorded}; ${advice}` };
   }
@@ -134,18 +133,16 @@ export class TokenNaming {
     this.#whyUnrecorded = reason && (whyUnsaved ?? reason);
   }
 
-  /** Returns why no member can record a key yet. @throws {ShardError} */
-  async #record(): Promise<string | undefined> {
+  /** @throws {ShardError} */
+  async #record(): Promise<undefined> {
     const { node: { cluster }, clock } = this.#config;
     const options = { deadlineMs: clock.monotonicMs() + electionWaitMs(this.#config, callMsMin) };
-    const isAvailable = (): boolean => cluster.features.isAvailable("tokenNaming");
-    if (!this.#isConfirmed || isAvailable()) await cluster.refreshAccess(options);
+    await cluster.refreshAccess(options);
     if (!this.#isDue) return undefined;
     if (!this.#isConfirmed && this.#key !== this.#currentKey) this.#warnOfAssumption();
     this.#isConfirmed = true;
-    const isYielding = isAvailable() &&
-      this.#yieldCount++ < yieldCountPerMember * cluster.earlierMemberCount;
-    return isYielding ? undefined : await cluster.recordNamingKey(this.#key, options);
+    const isYielding = this.#yieldCount++ < yieldCountPerMember * cluster.earlierMemberCount;
+    if (!isYielding) await cluster.recordNamingKey(this.#key, options);
   }
 
   /** A data directory of an older release does not tell which of the two secrets was in use. */

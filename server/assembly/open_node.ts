@@ -19,7 +19,7 @@ import { type ConfiguredArchive, followedArchive, storeAccess } from "./archives
 import type { Host } from "./host.ts";
 import { nodeOptions } from "./node_options.ts";
 import type { AssembleOptions } from "./options.ts";
-import { clusterConfig, type Peers } from "./peers.ts";
+import { clusterConfig, offeredProtocol, type Peers } from "./peers.ts";
 
 /** An open node and its resources. */
 export interface OpenNode {
@@ -113,6 +113,7 @@ function nodeConfig(
     hasRootToken: credentials.tokens.length > 0,
     isExplicit: (setting) => config.source(setting) !== "default",
     cluster: clusterConfig(options, peers, archives),
+    peerProtocol: offeredProtocol(config),
     usage: () => readNodeUsage(meter),
     executor,
     archives,

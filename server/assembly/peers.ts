@@ -10,11 +10,12 @@ import { TcpTransport } from "../../consensus/mod.ts";
 import type { Logger } from "../../storage/env/mod.ts";
 import { bootstrapChecks } from "../config/bootstrap_settings.ts";
 import { cpuSlowdown } from "../config/cgroup_cpu.ts";
-import type { ServerConfig } from "../config/config.ts";
+import { refuse, type ServerConfig } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { memoryLimitOf } from "../config/memory_settings.ts";
-import { isLoneMachine } from "../node/lifecycle.ts";
+import { protocolVersionMin } from "../node/defaults.ts";
+import { isFinalizedDirectory, isLoneMachine } from "../node/lifecycle.ts";
 import type { NodeClusterConfig } from "../node/mod.ts";
 import type { ConfiguredArchive } from "./archives.ts";
 import type { Host } from "./host.ts";
@@ -35,6 +36,7 @@ export interface Peers {
 /** Builds the transport to other nodes. */
 export function openPeers(options: AssembleOptions, { disk, dataDirectory, logger }: Host): Peers {
   const { config, setup, credentials } = options;
+  if (isMainThread(options)) checkPin(config, { disk, dataDirectory });
   const refusesMembers = whyStaysAlone(options) !== undefined &&
     isLoneMachine({ disk, dataDirectory });
   // Its own data threads must still join, so they share a secret that nobody else knows.
@@ -43,17 +45,21 @@ export function openPeers(options: AssembleOptions, { disk, dataDirectory, logge
   const transport = options.isAlone === true ? undefined : new TcpTransport({
     listen: setup.peerListen,
     secret: clusterSecret,
-    legacySecret: credentials.legacyClusterSecret,
     previousSecret: credentials.previousClusterSecret,
     tls: credentials.peerTls,
     isTlsOptional: config.text("peerTlsMode") === "optional",
-    protocolVersionMax: config.number("peerProtocol"),
+    protocolVersionMax: offeredProtocol(config),
     keptSizeBytesMax: memoryPlan(memoryLimitOf(config)).peerBufferBytes,
     slowdown: cpuSlowdown(),
     logger,
   });
   if (isMainThread(options)) warnOfTransitions(options, logger);
   return { transport, refusesMembers, hasOwnSecret, clusterSecret };
+}
+
+/** Returns the highest protocol that the node offers until the cluster version is raised. */
+export function offeredProtocol(config: ServerConfig): number {
+  return Math.max(protocolVersionMin, config.number("peerProtocol"));
 }
 
 /** Returns how the node creates or joins its cluster, or undefined if it has no transport. */
@@ -92,6 +98,19 @@ export function warnOfOpenPeerPort(options: AssembleOptions, peers: Peers, logge
     reason: "any user of this machine can join as a member without an access token",
     advice: "start all members with --cluster-secret-file",
   });
+}
+
+/** A pin from an earlier upgrade may stay, but one that still holds the cluster back cannot be honored. */
+function checkPin(config: ServerConfig, folder: Pick<Host, "disk" | "dataDirectory">): void {
+  if (config.number("peerProtocol") >= protocolVersionMin || isFinalizedDirectory(folder)) return;
+  throw refuse(
+    config,
+    "peerProtocol",
+    `this release needs peer protocol ${protocolVersionMin}, and the data directory is not ` +
+      "finalized at it. For a rolling upgrade, run `ankylo upgrade finalize` on release 0.6.0 " +
+      `first. For a new node, or after stopping all nodes, set it to ${protocolVersionMin} or ` +
+      "remove it; releases before 0.6.0 then refuse the directory",
+  );
 }
 
 /** Returns why the node refuses new members while it is the only one, or undefined if it accepts them. */

@@ -24,7 +24,6 @@ import {
   nodeOptionsDefault,
   plainLayout,
   protocolVersionMax,
-  protocolVersionMin,
   raftGroupOptionsDefault,
   replicaCountDefault,
   segmentSizeBytesCeiling,
@@ -339,7 +338,7 @@ const clusterFields = [
     description: "highest peer protocol version to use until a later one is finalized; set it to " +
       "the previous release's during a rolling upgrade to keep a downgrade possible",
     default: protocolVersionMax,
-    bounds: [protocolVersionMin, protocolVersionMax],
+    bounds: [1, protocolVersionMax],
   },
   {
     name: "handOver",

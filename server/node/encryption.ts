@@ -45,7 +45,7 @@ export async function reencryptTables(
     const ids = Object.keys(tree.statistics().bytesByKeyId);
     if (ids.some((id) => id !== firstId)) await tree.vacuum(request);
   }
-  // Before protocol 15 a witness cannot ask for flushes, and learns of them only while its group is awake.
+  // A witness learns of the flushes only while its group is awake.
   for (const { group } of parts.shards) if (group.isLeader) group.wake();
   // The statistics do not count these files, which may have an old key.
   await parts.trash.empty();

@@ -34,7 +34,9 @@ import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
 import { type ClusterRole, replayOf } from "../../sharding/cluster/state/cluster_role.ts";
 import { lastSwitchoverId } from "../../sharding/cluster/state/role_transitions.ts";
 import { proposeMeta } from "../../sharding/cluster/parts.ts";
-import { recordProtocol } from "../../sharding/cluster/protocol_record.ts";
+import { raiseClusterVersion } from "../../sharding/cluster/cluster_version.ts";
+import type { VersionMark } from "../../sharding/cluster/version_mark.ts";
+import { missingFeatureRecords } from "../../sharding/legacy/feature_records.ts";
 import { Standby } from "../backup/standby/standby.ts";
 import { machineIn } from "../../sharding/cluster/directory/identity.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
@@ -60,6 +62,7 @@ export interface NodeParts extends StatisticsSources {
   readonly trash: Trash;
   readonly control: ClusterControl;
   readonly offsets: OffsetRecorder;
+  readonly mark: Pick<VersionMark, "version">;
   /** The state of the meta group on this node. */
   readonly machine: MetaMachine;
   readonly metaGroup:
@@ -286,7 +289,8 @@ export async function openParts(
   }
   standby?.start();
   shards.observe(() => standby?.shardsChanged());
-  opened.defer(recordProtocol({ ...config, machine, metaGroup, control, channel, identity }));
+  const recordsFor = missingFeatureRecords;
+  opened.defer(raiseClusterVersion({ ...config, machine, control, channel, identity, recordsFor }));
   fencing.start();
   if (holdsData && machineIn(identity) === undefined) readiness.start();
   archives.start();
@@ -297,6 +301,7 @@ export async function openParts(
   return {
     ...{ log, memory, blockCache, raftCache, oracle, host, machine, metaGroup, identity, channel },
     ...{ clock, time, offsets, startedMs, holdsData, router, control, archives, standby, sampler },
+    mark: held.mark,
     get shards() {
       return shards.serving;
     },

@@ -3,7 +3,13 @@
  *
  * @module
  */
-import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../consensus/mod.ts";
+import {
+  ClusterTime,
+  ConsensusError,
+  PeerChannel,
+  protocolVersionMin,
+  type Transport,
+} from "../../consensus/mod.ts";
 import { foundOrJoin } from "../../sharding/cluster/bootstrap/founding.ts";
 import { type MemberIntroduction, withoutEtcdUrl } from "../../sharding/cluster/state/member.ts";
 import {
@@ -25,10 +31,12 @@ import { layoutFrom, layoutText } from "../../sharding/cluster/state/shard_layou
 import type { Trash } from "../../storage/mod.ts";
 import { OffsetRecorder } from "./offset_recorder.ts";
 import { type Groups, openGroups, openStores, type Setting, type Stores } from "./stores.ts";
+import { checkSameCluster } from "../../sharding/cluster/bootstrap/peer_checks.ts";
+import { VersionMark } from "../../sharding/cluster/version_mark.ts";
 import {
   checkRollingUpgrade,
-  checkSameCluster,
-} from "../../sharding/cluster/bootstrap/peer_checks.ts";
+  excludeOlderReleases,
+} from "../../sharding/legacy/older_directory.ts";
 import type { NodeClusterConfig, NodeConfig } from "./node_config.ts";
 
 interface Membered {
@@ -40,6 +48,7 @@ interface Membered {
 /** The open contents of a folder. */
 export interface Held extends Membered {
   readonly file: IdentityFile;
+  readonly mark: VersionMark;
   readonly stores: Stores;
   readonly groups: Groups;
   readonly logEnds: LogEnds;
@@ -61,7 +70,7 @@ export async function openSound(
   const config = { ...given, onFatal };
   const { cluster, clock, logger } = config;
   const channel = new PeerChannel({
-    transport: cluster?.transport ?? noTransport,
+    transport: cluster?.transport ?? noTransport(config.peerProtocol),
     clock,
     random: config.random.fork("calls"),
     logger,
@@ -107,6 +116,7 @@ async function openHeld(
   if (config.cluster !== undefined) checkNote(config, membered.identity.clusterId);
   const { identity, who: { peerAddress } } = membered;
   await makeFolders(config.disk, config.dataDirectory, dataGroupIds(identity));
+  await excludeOlderReleases(config, identity);
   const file = new IdentityFile(config.disk, config.dataDirectory, identity);
   const { newestSegment } = file;
   const { nodeId, clusterId } = identity;
@@ -127,10 +137,13 @@ async function openHeld(
   time.onLook(() => offsets.samples());
   // The log is applied now, and the last version known.
   time.start(() => groups.metaGroup.membership.voters);
-  held.defer(followFinalizedProtocol({ machine: groups.machine, channel, clock }));
+  const { machine } = groups;
+  const mark = new VersionMark({ ...config, identity, file, machine });
+  held.defer(() => mark.stop());
+  held.defer(followFinalizedProtocol({ identity, machine, channel, clock }));
   channel.identify({ nodeId, clusterId });
   opened.use(held.move());
-  return { ...membered, file, stores, groups, logEnds, time, offsets };
+  return { ...membered, file, mark, stores, groups, logEnds, time, offsets };
 }
 
 async function openMembership(config: NodeConfig, channel: PeerChannel): Promise<Membered> {
@@ -168,15 +181,18 @@ export function configuredAddresses(cluster: NodeClusterConfig | undefined): rea
 }
 
 /** The transport of a lone node. */
-const noTransport: Transport = {
-  start: () => Promise.resolve(),
-  identify: () => {},
-  protocolOf: () => 1,
-  setPeers: () => {},
-  send: () => false,
-  ask: () =>
-    Promise.reject(
-      new ConsensusError("unreachable", "Cannot contact peers: the node runs standalone"),
-    ),
-  close: () => Promise.resolve(),
-};
+function noTransport(protocolVersionMax: number | undefined): Transport {
+  return {
+    protocolVersionMax,
+    start: () => Promise.resolve(),
+    identify: () => {},
+    protocolOf: () => protocolVersionMin,
+    setPeers: () => {},
+    send: () => false,
+    ask: () =>
+      Promise.reject(
+        new ConsensusError("unreachable", "Cannot contact peers: the node runs standalone"),
+      ),
+    close: () => Promise.resolve(),
+  };
+}

@@ -4,13 +4,6 @@
  * @module
  */
 import { limitWithReserve } from "../../storage/env/mod.ts";
-import {
-  hasArrayPathIndexes,
-  hasCompoundUnique,
-  hasLinks,
-  hasWholeValueIndexes,
-} from "../../storage/mod.ts";
-import { knownOlderMember } from "../../sharding/cluster/features.ts";
 import { PlacedData } from "../../sharding/backup/placed_data.ts";
 import type { NodeServingGate } from "./serving_gate.ts";
 import { ClusterControl } from "./admin/control.ts";
@@ -265,18 +258,6 @@ function openControl(
     replicaCount: config.replicaCount,
     hints: hintsOf(config.cluster ?? {}),
     whyStaysAlone: config.cluster?.whyStaysAlone,
-    hasCatalog: () => router.replica.horizons.catalog !== undefined,
-    // With placed shards, `mayHaveStepsWith` keeps older nodes out even where this is unknown.
-    hasArrayPathIndexes: () => hasArrayPathIndexes(router.replica.horizons.catalog),
-    hasWholeValueIndexes: () => hasWholeValueIndexes(router.replica.horizons.catalog),
-    hasCompoundUnique: () => hasCompoundUnique(router.replica.horizons.catalog),
-    hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
-    mayHaveDeclaredRules: (): boolean =>
-      control.shardMap.count > 1 && router.replica.horizons.rules.length > 0 &&
-      knownOlderMember({ ...given, machine }, "reconciliation") === undefined,
-    mayHaveStepsWith: (feature): boolean =>
-      (control.shardMap.count > 1 || machine.state.shards !== undefined) &&
-      knownOlderMember({ ...given, machine }, feature) === undefined,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

@@ -149,8 +149,7 @@ export class Reconciler {
 
   /** Continues the repair of leases while this node is responsible. Returns its lines of the report. */
   async #repairLeases(id: number): Promise<string[]> {
-    const { parts, database, logger } = this.#config;
-    if (!parts.control.features.isInUse("leases")) return [];
+    const { database, logger } = this.#config;
     if (this.#leaseRepair?.id !== id) {
       this.#leaseRepair = { id, repair: new LeaseRepair({ database, logger }) };
     }

@@ -7,13 +7,9 @@
  *
  * @module
  */
-import {
-  ignoreCallFailure,
-  type NodeId,
-  peerSupports,
-  protocolVersionMax,
-} from "../../consensus/mod.ts";
-import { archiveOf, commonProtocol } from "../../sharding/backup/mod.ts";
+import { ignoreCallFailure, type NodeId, protocolVersionMax } from "../../consensus/mod.ts";
+import { archiveOf } from "../../sharding/backup/mod.ts";
+import { clusterVersion } from "../../sharding/cluster/cluster_version.ts";
 import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
 import { type CallKind, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
 import { withTimeLimit } from "../../storage/env/mod.ts";
@@ -27,11 +23,11 @@ interface Report {
   readonly protocol: number;
   /** The highest protocol of its release. */
   readonly protocolMax: number;
-  /** The protocol that it uses with all members. */
+  /** The cluster version that it uses. */
   readonly commonProtocol: number;
 }
 
-/** Releases before 0.5.0 send no report, so only the protocol of the connection is known. */
+/** Of a member that does not respond, at most the protocol of the connection is known. */
 type MemberReport = Partial<Report> & { readonly nodeId: NodeId; readonly name: string };
 
 /** The state of an upgrade. */
@@ -41,7 +37,7 @@ export interface UpgradeStatus {
   readonly protocol: number;
   /** The highest protocol of the newest release among the members. */
   readonly targetProtocol: number;
-  /** The oldest protocol to which the cluster is known to be able to return. */
+  /** The cluster version, if it is that of the previous release. */
   readonly downgradeProtocol: number | null;
   readonly members: readonly MemberReport[];
   readonly standbys: readonly RegisteredStandby[];
@@ -89,20 +85,17 @@ export class Upgrade {
     ]);
     const protocol = Math.min(channel.ownProtocol, ...members.flatMap((one) => one.protocol ?? []));
     const target = Math.max(protocolVersionMax, ...members.flatMap((one) => one.protocolMax ?? []));
-    // Restarting every node without `--peer-protocol` finalizes too.
-    const isFinalized = machine.state.finalizedProtocol === target ||
-      members.every((member) => member.protocol === target);
+    const version = clusterVersion(this.#parts);
+    const isFinalized = version === target;
     const blockers = isFinalized ? [] : [
       ...members.flatMap((member) => memberBlocker(member, target) ?? []),
       ...listings.flatMap((listing) => standbyBlockers(listing, target)),
     ];
-    let oldest = Math.max(protocol, machine.state.offeredProtocol ?? 0);
-    while (oldest < target && !control.admitsProtocol(oldest)) oldest++;
     return {
       state: isFinalized ? "finalized" : blockers.length > 0 ? "blocked" : "ready",
       protocol,
       targetProtocol: target,
-      downgradeProtocol: oldest < target ? oldest : null,
+      downgradeProtocol: isFinalized ? null : version,
       members,
       standbys: listings.flatMap((listing) => typeof listing === "string" ? [] : listing),
       blockers,
@@ -114,14 +107,9 @@ export class Upgrade {
     { target: question, archiverId }: { readonly target: string; readonly archiverId: NodeId },
     deadlineMs: number,
   ): Promise<readonly RegisteredStandby[] | string> {
-    const { channel, archives, identity } = this.#parts;
     const local = () => this.#standbysOf(question);
-    // An archiver before release 0.5.0 does not know the call, so this node reads the archive if it can.
-    const mayBeOlder = channel.isConnected(archiverId) &&
-      !peerSupports(channel, archiverId, "backupPolicy");
-    const readerId = mayBeOlder && archives.store(question) ? identity.nodeId : archiverId;
-    return await this.#call(readerId, { kind: standbysKind, question, local, deadlineMs }) ??
-      `${question} does not respond, or its archiver is down or not upgraded yet`;
+    return await this.#call(archiverId, { kind: standbysKind, question, local, deadlineMs }) ??
+      `${question} does not respond, or its archiver is down`;
   }
 
   /** Finalizes the upgrade. Safe to repeat. @throws {ShardError} `no_leader`, `outcome_unknown`. */
@@ -139,7 +127,7 @@ export class Upgrade {
     const command = { kind: "finalize", protocol, memberIds } as const;
     const outcome = await this.#parts.control.propose(command, { deadlineMs });
     if (!outcome.isDone) return outcome;
-    // The caller's next request may need a new feature, on any node.
+    // The caller's next request may need the new version on any node, and older releases must refuse to start.
     const members = await this.#poll(() => this.#surveyMembers(deadlineMs), {
       until: (all) => all.every(({ commonProtocol = protocol }) => commonProtocol >= protocol),
       deadlineMs,
@@ -162,7 +150,7 @@ export class Upgrade {
     return Promise.resolve({
       protocol: this.#parts.channel.ownProtocol,
       protocolMax: protocolVersionMax,
-      commonProtocol: commonProtocol(this.#parts),
+      commonProtocol: this.#parts.mark.version,
     });
   }
 

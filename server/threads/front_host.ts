@@ -147,11 +147,6 @@ export class FrontHost implements FrontsView {
       ([command, leftMs]: [AdminCommand, number]) =>
         cluster.run(command, { deadlineMs: clock.monotonicMs() + leftMs }),
     );
-    port.handle(
-      "enable",
-      ([feature, leftMs]: [Parameters<ClusterAdmin["features"]["enable"]>[0], number]) =>
-        cluster.features.enable(feature, clock.monotonicMs() + leftMs),
-    );
     this.tell();
     // The front before it may have gone on for a moment after its port had closed.
     commons.release(number);

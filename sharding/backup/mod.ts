@@ -111,7 +111,7 @@ export {
 } from "../cluster/state/member.ts";
 export { machineOf } from "../cluster/state/machines.ts";
 export { type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
-export { commonProtocol } from "../cluster/features.ts";
+export { clusterVersion } from "../cluster/cluster_version.ts";
 
 // Archiving: reading the log, the tables and the hash of all shards at one version.
 

@@ -19,9 +19,7 @@ import { jsonKind } from "../shard/rpc/group_calls.ts";
 import { type AccessChange, isOfSecrets } from "./state/access_state.ts";
 import type { AdminOutcome } from "./state/member.ts";
 import { memberOfId } from "./state/meta_state.ts";
-import { type ClusterParts, proposeMeta } from "./parts.ts";
-import { whyUnavailable } from "./feature_gate.ts";
-import { whyUnconfirmed } from "./features.ts";
+import { type ClusterParts, proposeMeta, unreachableMember } from "./parts.ts";
 
 const indexKind = jsonKind<null, number>("access-index");
 const keepKind = jsonKind<number, void>("access-keep", { isForMembers: true });
@@ -40,9 +38,11 @@ export async function changeAccess(
   const { machine, calls, channel, clock, identity, metaGroup: group } = parts;
   const { access } = machine.state;
   const isFirst = change.step === "create" && access?.isClosed !== true;
-  // The first token turns authentication on, so it needs all members even if the feature is in use.
-  const reason = isFirst ? whyUnconfirmed(parts, "access") : whyUnavailable(parts, "access");
-  if (reason !== undefined) return { isDone: false, code: "member_missing", reason };
+  // The first token turns authentication on, which a member that is down would not know when it returns.
+  const missing = isFirst ? unreachableMember(parts) : undefined;
+  if (missing !== undefined) {
+    return { isDone: false, code: "member_missing", reason: `${missing} is unreachable` };
+  }
   const outcome = await proposeMeta(parts, { kind: "access", change }, options);
   if (!outcome.isDone || !isOfSecrets(change)) return outcome;
   const nowMs = clock.monotonicMs();

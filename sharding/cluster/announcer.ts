@@ -4,9 +4,6 @@
  * The leader of the meta group writes it there. One that cannot be reached from the new address finds this
  * node first: that is the business of `peer_book.ts`.
  *
- * An older replica ignores an etcd URL, so the first one is withheld until all members support it. Announcing it does
- * not record the feature: no decision depends on the URL, so it prevents neither a downgrade nor an older node's join.
- *
  * @module
  */
 import type { JobState } from "../../storage/env/mod.ts";
@@ -14,8 +11,7 @@ import { pause } from "../shard/model/pause.ts";
 import type { ClusterParts } from "./parts.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { ShardError } from "../shard/model/errors.ts";
-import { whyUnavailable } from "./feature_gate.ts";
-import { type AdminOutcome, type MemberIntroduction, withoutEtcdUrl } from "./state/member.ts";
+import type { AdminOutcome, MemberIntroduction } from "./state/member.ts";
 import { memberOfId, type MetaCommand } from "./state/meta_state.ts";
 
 /** Dependencies of an announcer. */
@@ -51,8 +47,8 @@ export class Announcer {
     const { signal } = this.#stopping;
     while (!signal.aborted && !this.#isAnnounced(parts.who)) {
       // The table is empty until the cluster is created.
-      const isDue = parts.machine.state.clusterId !== "" && !this.#isAnnounced(this.#allowed());
-      const isRefused = isDue && !await this.#announce(this.#allowed());
+      const isDue = parts.machine.state.clusterId !== "";
+      const isRefused = isDue && !await this.#announce(parts.who);
       if (!isDue) this.#refusal = undefined;
       if (!this.#isAnnounced(parts.who)) {
         await pause(isRefused ? refusedRetryMs : retryMs, { clock: parts.clock, signal });
@@ -66,25 +62,13 @@ export class Announcer {
     this.#stopping.abort();
   }
 
-  /** Returns what may be announced now. */
-  #allowed(): MemberIntroduction {
-    const { parts } = this.#config;
-    const { who, machine, identity } = parts;
-    // A restart while a member is down must not withdraw the URL.
-    const isAllowed = who.etcdUrl === undefined ||
-      memberOfId(machine.state, identity.nodeId)?.etcdUrl !== undefined ||
-      whyUnavailable(parts, "etcd") === undefined;
-    return isAllowed ? who : withoutEtcdUrl(who);
-  }
-
   /** @returns `true` if the leader has accepted the addresses. */
   async #announce(who: MemberIntroduction): Promise<boolean> {
     const { parts, post } = this.#config;
     const { identity: { nodeId }, clock, logger, logEnds: { atStart: logEnd } } = parts;
     const deadlineMs = clock.monotonicMs() + postMsMax;
     try {
-      const protocol = parts.channel.ownProtocol;
-      const outcome = await post({ kind: "announce", nodeId, who, logEnd, protocol }, deadlineMs);
+      const outcome = await post({ kind: "announce", nodeId, who, logEnd }, deadlineMs);
       this.#refusal = outcome.isDone ? undefined : outcome.reason;
       if (outcome.isDone) return true;
       const { reason } = outcome;

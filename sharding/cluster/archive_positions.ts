@@ -89,9 +89,7 @@ export class ArchivePositions implements ArchivedLog {
         this.#isCurrent = true;
       } catch (error) {
         if (!hasCode(error)) throw error;
-        // An older program leads, and would have stopped at an archive.
-        if (error.code === "not_implemented") this.#isCurrent = true;
-        else await clock.sleep(pauseMs);
+        await clock.sleep(pauseMs);
       }
     }
   }

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ClusterTime, Feature, NodeId, PeerChannel, RaftGroup } from "../../consensus/mod.ts";
+import type { ClusterTime, NodeId, PeerChannel, RaftGroup } from "../../consensus/mod.ts";
 import type { ByteWriter, Clock, Logger } from "../../storage/env/mod.ts";
 import type { GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 import type { NodeIdentity } from "./directory/identity.ts";
@@ -115,22 +115,6 @@ export interface ClusterParts {
   readonly hints: readonly string[];
   /** Set if nobody may join while this node is the only member: the reason. */
   readonly whyStaysAlone?: string;
-  /** Tells whether the shards know of an index, a partition or a drop, now or in the past. */
-  hasCatalog?(): boolean;
-  /** Returns whether this node has seen exact arithmetic or an exact index in its shards. */
-  usesExactJson?(): boolean;
-  /** Returns whether the shards of this node know of a unique index with several fields. */
-  hasCompoundUnique?(): boolean;
-  /** Returns whether the shards of this node know of an index with array paths. */
-  hasArrayPathIndexes?(): boolean;
-  /** True if the catalog has an index with the path `.`. */
-  hasWholeValueIndexes?(): boolean;
-  /** Tells whether the cluster has had a link. */
-  hasLinks?(): boolean;
-  /** Tells whether the logs may hold a `set_retention` declaration. */
-  mayHaveDeclaredRules?(): boolean;
-  /** Returns whether the logs may hold steps of cross-shard transactions that need a feature. */
-  mayHaveStepsWith?(feature: Feature): boolean;
   /** Notes durably that this node was removed. @throws {DiskError} */
   keepRemoval(reason: string): Promise<void>;
 }
@@ -227,6 +211,22 @@ export function knownMembers(
   { founders }: Pick<NodeIdentity, "founders">,
 ): readonly Member[] {
   return members.length > 0 ? members : founders;
+}
+
+/** Returns the name of a member that is not connected. A node that is only expected does not count. */
+export function unreachableMember(
+  { machine, identity, channel }: MemberSources,
+): string | undefined {
+  return knownMembers(machine, identity).find(({ nodeId, isExpected }) =>
+    !isExpected && nodeId !== identity.nodeId && !channel.isConnected(nodeId)
+  )?.name;
+}
+
+/** What a node knows of the members. */
+export interface MemberSources {
+  readonly identity: Pick<NodeIdentity, "nodeId" | "founders">;
+  readonly machine: Pick<MetaMachine, "state">;
+  readonly channel: Pick<PeerChannel, "isConnected">;
 }
 
 /** Submits commands to the meta group from any node. */

@@ -1,7 +1,7 @@
 /**
  * Puts a finalized upgrade into effect on one node. The model is `tests/models/upgrade/finalize.ts`.
  *
- * A node offers the higher of its `--peer-protocol` and the finalized protocol that it has applied. Open connections
+ * A node offers the higher of its `--peer-protocol` and the cluster version. Open connections
  * are not closed, because that would fail their calls. Instead, the node asks each peer for its current offer. The two
  * ends need not switch together: every frame states its version, and a pinned node can read all of its release's.
  *
@@ -10,10 +10,11 @@
 import { isCallFailure, type NodeId, type PeerChannel } from "../../consensus/mod.ts";
 import { type Clock, PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
 import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
+import { clusterVersion, type VersionSources } from "./cluster_version.ts";
 import type { MetaMachine } from "./directory/meta_machine.ts";
 
 /** Dependencies of {@linkcode followFinalizedProtocol}. */
-export interface NegotiationConfig {
+export interface NegotiationConfig extends VersionSources {
   readonly machine: Pick<MetaMachine, "state" | "observe">;
   readonly channel: PeerChannel;
   readonly clock: Clock;
@@ -26,11 +27,11 @@ const callMsMax = 1_000;
 
 /** Must be called before the channel has peers. Returns the function that stops it. */
 export function followFinalizedProtocol(
-  { machine, channel, clock }: NegotiationConfig,
+  { identity, machine, channel, clock }: NegotiationConfig,
 ): () => void {
   /** Identifies the current connection to each peer. The next one may lead to an older release. */
   const connections = new Map<NodeId, symbol>();
-  const finalized = (): number => machine.state.finalizedProtocol ?? 0;
+  const finalized = (): number => clusterVersion({ identity, machine });
   const olderPeers = (): NodeId[] =>
     [...connections.keys()].filter((nodeId) => channel.protocolOf(nodeId) < finalized());
   const renegotiate = async (nodeId: NodeId): Promise<void> => {
@@ -57,7 +58,7 @@ export function followFinalizedProtocol(
     up: (nodeId) => {
       connections.set(nodeId, Symbol());
       // A handshake that began before finalizing, such as that of the bulk connection, may end later.
-      if (finalized() > 0) channel.renegotiate(nodeId, channel.protocolOf(nodeId));
+      channel.renegotiate(nodeId, channel.protocolOf(nodeId));
       review();
     },
     down: (nodeId) => connections.delete(nodeId),

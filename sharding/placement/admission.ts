@@ -105,8 +105,8 @@ export async function isNewest(
     return await calls.atLeaderOnce({ kind: stepKind, group, question: null }, options) <=
       stepOf(shards);
   } catch (error) {
-    // An older program leads, and would have stopped at a placement.
-    return failureOf(error).code === "not_implemented" && shards?.replicaCount === undefined;
+    if (!isCallFailure(error)) throw error;
+    return false;
   }
 }
 

@@ -16,7 +16,6 @@
 import { isCallFailure, type NodeId, slowSyncMs } from "../../consensus/mod.ts";
 import { PeriodicTask } from "../../storage/env/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import { whyUnavailable } from "../cluster/feature_gate.ts";
 import { type ClusterParts, proposeMeta } from "../cluster/parts.ts";
 import type { LeaderChoice, Member } from "../cluster/state/member.ts";
 import { dataMembers } from "../cluster/state/placement_state.ts";
@@ -111,7 +110,7 @@ export class LayoutPlanner {
     if (!parts.metaGroup.isLeader || this.#task.isStopped) return undefined;
     const choice = parts.machine.state.leaderChoice ?? { cause: "default" };
     const isInEffect = leaderLayoutOf(parts)?.cause === choice.cause;
-    return isInEffect && whyUnavailable(parts, "leaderLayout") === undefined ? choice : undefined;
+    return isInEffect ? choice : undefined;
   }
 
   #changeFor({ cause, cpuPercent }: LeaderChoice, loads: readonly NodeLoad[]): Change | undefined {
@@ -126,9 +125,7 @@ export class LayoutPlanner {
     const others = loads.filter((load) => load !== own);
     if (wouldSpreadingHelp(own, others)) {
       const percent = throttledPercent(own);
-      const isRecorded = percent !== undefined &&
-        whyUnavailable(this.#parts, "cpuShares") === undefined;
-      return { cause: "load", node: nodeName, ...isRecorded && { cpuPercent: percent } };
+      return { cause: "load", node: nodeName, ...percent !== undefined && { cpuPercent: percent } };
     }
     const nearer = nearerToClients(own, others.filter(({ member }) => this.#isFit(member.nodeId)));
     return nearer && { cause: "clients", node: nearer.member.name };

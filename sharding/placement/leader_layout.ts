@@ -4,12 +4,11 @@
  * Leaders on one node share their frames and syncs, and draw versions without a round trip. Spread leaders can use the
  * threads of several nodes. `layout_planner.ts` chooses between the two, unless a cluster setting does.
  *
- * Every node derives the layout from the replicated state and the versions of the members. Two nodes that disagreed
- * would pass leaderships back and forth.
+ * Every node derives the layout from the replicated state. Two nodes that disagreed would
+ * pass leaderships back and forth.
  *
  * @module
  */
-import { knownOlderMember, whyUnconfirmed } from "../cluster/features.ts";
 import { type ClusterParts, shardsOf } from "../cluster/parts.ts";
 import { isThread } from "../cluster/state/machines.ts";
 import type { ClusterEvent, LeaderChoice, LeaderLayoutView } from "../cluster/state/member.ts";
@@ -29,11 +28,6 @@ export function leaderLayoutOf(parts: ClusterParts): LeaderLayoutView | undefine
   if (!isFullyReplicated(state)) {
     return { layout: "spread", cause: "placement", reason: partlyReplicated };
   }
-  // Older releases always spread the leaders.
-  const older = knownOlderMember(parts, "leaderLayout");
-  if (older !== undefined) {
-    return { layout: "spread", cause: "upgrade", reason: `${older} runs an older version` };
-  }
   if (leaderLayout === "together") return { layout: "together", ...bySetting };
   return viewOfChoice(state.leaderChoice ?? { cause: "default" });
 }
@@ -50,14 +44,6 @@ export function viewOfChoice({ cause, node, cpuPercent }: LeaderChoice): LeaderL
     operator: `an operator moved them to ${node}`,
   }[cause];
   return { layout: cause === "load" ? "spread" : "together", cause, reason };
-}
-
-/**
- * Tells whether a node may hand shards to the oracle's node. An unreachable member may be older and connected to that
- * node, which would then hand them back.
- */
-export function mayGather(parts: ClusterParts): boolean {
-  return whyUnconfirmed(parts, "leaderLayout") === undefined;
 }
 
 /** Why the leaders cannot be together if {@linkcode isFullyReplicated} is false. */

@@ -12,13 +12,12 @@
  */
 import { buggify } from "../../storage/env/mod.ts";
 import type { NodeId } from "../../consensus/mod.ts";
-import { isThread, machineOf } from "../cluster/state/machines.ts";
+import { machineOf } from "../cluster/state/machines.ts";
 import {
   dataMembers,
   type PlacedState,
   type ShardNodes,
 } from "../cluster/state/placement_state.ts";
-import { olderShardCountMax } from "../cluster/state/shards_state.ts";
 import type { ShardLoad } from "./shard_loads.ts";
 import { addWeight, gainOf, pressureOf, type Weight, weightsOf } from "./weights.ts";
 
@@ -71,30 +70,29 @@ export function place(input: PlacementInput): readonly ShardNodes[] {
 /**
  * Returns the node that is to lead each shard, by its group. All nodes lead as many, as far as their shards allow.
  * Shards that are not placed are left out, unless they were given a leader.
- *
- * @param options.isLegacy Gives the result of releases before the feature `evenLeaders`.
  */
 export function leadersOf(
   { members, shards }: PlacedState,
-  { isLegacy = false }: { readonly isLegacy?: boolean } = {},
 ): ReadonlyMap<number, NodeId> {
   if (shards === undefined) return new Map();
   let known = knownLeaders.get(shards);
-  if (known?.members !== members || known.isLegacy !== isLegacy) {
-    known = { members, isLegacy, leaders: assignLeaders({ members, shards }, isLegacy) };
+  if (known?.members !== members) {
+    known = { members, leaders: assignLeaders({ members, shards }) };
     knownLeaders.set(shards, known);
   }
   return known.leaders;
 }
 
+/** Above this number of shards, the assignment of leaders starts from a hash. All members must agree on it. */
+const fewShardCountMax = 64;
+
 /** Results by the immutable list of shards. Every leader asks several times a second. */
 const knownLeaders = new WeakMap<object, {
   readonly members: PlacedState["members"];
-  readonly isLegacy: boolean;
   readonly leaders: ReadonlyMap<number, NodeId>;
 }>();
 
-function assignLeaders({ members, shards }: PlacedState, isLegacy: boolean): Map<number, NodeId> {
+function assignLeaders({ members, shards }: PlacedState): Map<number, NodeId> {
   const able = dataMembers(members).filter(({ isDraining }) => !isDraining)
     .map(({ nodeId }) => nodeId);
   const records = shards?.current ?? [];
@@ -117,7 +115,7 @@ function assignLeaders({ members, shards }: PlacedState, isLegacy: boolean): Map
     usual[shard] = to;
     return true;
   };
-  const hasManyShards = records.length > olderShardCountMax || buggify("leaders_hashed");
+  const hasManyShards = records.length > fewShardCountMax || buggify("leaders_hashed");
   // Starting from a hash keeps most leaders in place when one shard splits or moves.
   if (hasManyShards) {
     for (const [shard, nodes] of choices.entries()) {
@@ -148,7 +146,7 @@ function assignLeaders({ members, shards }: PlacedState, isLegacy: boolean): Map
         give(shard, to)
       )
     );
-  for (let isDone = isLegacy && !members.some(isThread); !isDone;) {
+  for (let isDone = false; !isDone;) {
     const fewest = Math.min(...able.map(countOf));
     // With many leaders on each node, one more is not worth a long chain of transfers.
     const most = fewest + (hasManyShards && fewest >= 4 ? 2 : 1);

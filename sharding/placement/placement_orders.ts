@@ -17,7 +17,6 @@ import {
   type MetaState,
 } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
-import { featureRefusal } from "../cluster/feature_gate.ts";
 import { place } from "./placement.ts";
 import type { ShardLoads } from "./shard_loads.ts";
 import {
@@ -215,8 +214,6 @@ function planRebalance(
     const reason = "The cluster has only its initial shard, which is on all nodes: split it first";
     return { code: "one_shard", reason };
   }
-  const reason = known === undefined ? featureRefusal(parts, "placement") : undefined;
-  if (reason !== undefined) return { code: "member_missing", reason };
   const shards = planMoves(parts, { replicaCount, extent: "all", loads });
   const why = `an operator requested a rebalance with ${replicaCount} replicas`;
   return { shards, replicaCount, pins: "none", why };

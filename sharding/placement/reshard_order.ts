@@ -5,11 +5,10 @@
  */
 import { type AdminCommand, type AdminOutcome, refused } from "../cluster/state/member.ts";
 import { applyMeta } from "../cluster/state/meta_state.ts";
-import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
+import { type ClusterParts, proposeMeta, shardsOf, unreachableMember } from "../cluster/parts.ts";
 import { layoutFrom } from "../cluster/state/shard_layout.ts";
-import { olderShardCountMax, planMerge, planSplit } from "../cluster/state/shards_state.ts";
+import { planMerge, planSplit } from "../cluster/state/shards_state.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import { featureRefusal } from "../cluster/feature_gate.ts";
 
 /** Asks a member what it lacks for a copy of some groups. */
 const roomKind = jsonKind<readonly number[], string | null>("room", { isForMembers: true });
@@ -26,12 +25,11 @@ export async function reshard(
     ? planSplit(state, command)
     : planMerge(state, command.shards);
   if ("code" in job) return refused(job.code, job.reason);
-  const unknown = featureRefusal(parts, "resumableResharding");
-  if (unknown !== undefined) return refused("member_missing", unknown);
-  const older = command.kind === "split" && state.current.length >= olderShardCountMax
-    ? featureRefusal(parts, "manyShards")
-    : undefined;
-  if (older !== undefined) return refused("too_many_shards", older);
+  const missing = unreachableMember(parts);
+  if (missing !== undefined) {
+    const reason = `${missing} is unreachable, and all members are needed to create shards`;
+    return refused("member_missing", reason);
+  }
   const lack = await whyNoRoom(parts, job.sources, options);
   if (lack !== undefined) return refused("no_room", lack);
   const change = {

@@ -36,7 +36,6 @@ import {
   stepOf,
 } from "../cluster/state/shards_state.ts";
 import { canGoOn, heirsOf, membershipOf, type Survivor } from "../cluster/state/survivors.ts";
-import { isConfirmed } from "../cluster/features.ts";
 import type { Deadline } from "../../storage/env/mod.ts";
 
 /** The answer of one member. */
@@ -105,19 +104,10 @@ export async function giveUp(
     recoveries.push({ shard, from, lastVersion: data?.lastVersion ?? 0 });
     stale.push({ groupId: record.groupId, lastVersion: data?.lastVersion ?? 0 });
   }
-  const remaining = state.members.filter(({ nodeId, isExpected }) =>
-    !isExpected && !nodeIds.includes(nodeId)
-  );
-  const older = remaining.find(({ nodeId }) => !isConfirmed(parts, nodeId, "reconciliation"));
   // A standby replays again what it has lost, including the definitions.
   const { replays } = roleOf(state);
-  const mayDiffer = !replays && stale.length > 0 && state.shards.current.length > 1;
-  const reconciles = mayDiffer && older === undefined;
+  const reconciles = !replays && stale.length > 0 && state.shards.current.length > 1;
   const done = (): AdminOutcome => {
-    if (mayDiffer && older !== undefined) {
-      const whyUnreconciled = `${older.name} runs an older version or --peer-protocol`;
-      return { isDone: true, recoveries, whyUnreconciled };
-    }
     // The last reconciliation says nothing about a further loss.
     const isCurrent = lost.length + stopped.length === 0 || (reconciles && isDry !== true);
     const { reconciliation } = parts.machine.state;
@@ -128,8 +118,7 @@ export async function giveUp(
     ...reports.flatMap(({ replicas }) => replicas.map(({ term }) => term)),
     ...stopped.map(({ placement }) => placement?.recovery?.term ?? 0),
   ];
-  const hasVersion = !replays && stopped.length > 0 &&
-    remaining.every(({ nodeId }) => isConfirmed(parts, nodeId, "rangeChecks"));
+  const hasVersion = !replays && stopped.length > 0;
   const above = Math.max(0, ...stale.map(({ lastVersion }) => lastVersion));
   const version = hasVersion ? await parts.drawVersion?.({ ...options, above }) : undefined;
   const outcome = await proposeMeta(parts, {
@@ -201,7 +190,6 @@ async function survey(
         : await calls.atNode(nodeId, call, { deadlineMs });
     } catch (error) {
       if (!isCallFailure(error)) throw error;
-      if (error.code === "not_implemented") return `${name} runs an older version: upgrade it`;
       if (error.code === "refused") return `${name} is not ready: ${error.message}`;
       return `${name} is unreachable: start it, or include it in \`give-up\``;
     }

@@ -55,6 +55,7 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/cluster/directory"],
   ["sharding/cluster/bootstrap"],
   ["sharding/cluster"],
+  ["sharding/legacy"],
   ["sharding/placement"],
   ["sharding/router"],
   ["sharding/resharding"],

@@ -13,7 +13,7 @@
  *
  * @module
  */
-import { type LogRecord, NodeLog } from "../../../consensus/mod.ts";
+import { type LogRecord, NodeLog, protocolVersionMax } from "../../../consensus/mod.ts";
 import type { Logger, Random } from "../../../storage/env/mod.ts";
 import {
   type AppliedState,
@@ -220,7 +220,12 @@ async function createCluster(
     ),
   );
   const nonce = random.bytes(clusterIdSizeBytes).toHex();
-  const identity = loneIdentity(request.nodeName, { clusterId, nonce, layout });
+  const identity = loneIdentity(request.nodeName, {
+    clusterId,
+    nonce,
+    layout,
+    protocol: protocolVersionMax,
+  });
   const lastSegment = await createRaftLog(request, [metaGroupId, ...groupIds], identity.nodeId);
   await disk.syncDirectory(dataDirectory);
   await writeIdentity(disk, dataDirectory, { ...identity, lastSegment });

@@ -14,7 +14,7 @@ import {
   putStandbyPosition,
   registrationNames,
 } from "../../../storage/mod.ts";
-import { commonProtocol, memberOfId, type StandbyState } from "../../../sharding/backup/mod.ts";
+import { clusterVersion, memberOfId, type StandbyState } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import type { StandbyNode } from "./standby_node.ts";
@@ -78,7 +78,7 @@ export class Registration implements JobState {
     const { from, past: timeline } = standby;
     const { position } = this.#node;
     const isHeld = standby.delayMs > 0 || standby.isPaused === true;
-    const protocol = commonProtocol(this.#node.config);
+    const protocol = clusterVersion(this.#node.config);
     const url = memberOfId(machine.state, nodeId)?.apiUrl || null;
     const summary = [timeline, isHeld, position === 0, protocol, url].join();
     const store = this.#open(from);

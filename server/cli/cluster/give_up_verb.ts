@@ -82,12 +82,6 @@ async function run(io: CliIo, names: readonly string[], options: GiveUpOptions):
   const { phase, report = [] } = reconciliation() ?? {};
   for (const line of report) await io.write(`  ${line}\n`);
   if (phase !== undefined) await io.write(`${phaseTexts[phase]}\n`);
-  if (answer.unreconciled !== undefined) {
-    await io.write(
-      `warning: shards are not reconciled and unique indexes not rebuilt while ${answer.unreconciled}. ` +
-        "Finish the upgrade, then run this again with --yes.\n",
-    );
-  }
   await io.write(
     dryRun
       ? "Nothing was changed. Make sure that these nodes never run again, then add --yes.\n"

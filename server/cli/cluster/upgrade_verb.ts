@@ -4,11 +4,9 @@
  * @module
  */
 import type { Command } from "commander";
-import { protocolVersionMax } from "../../node/defaults.ts";
 import type { CliIo } from "../cli_io.ts";
-import { CliError } from "../support/cli_error.ts";
 import { printJson, printTable, visible } from "../support/output.ts";
-import type { ClusterStatus, Upgrade } from "../support/responses.ts";
+import type { Upgrade } from "../support/responses.ts";
 import {
   clientOf,
   type ServerVerbOptions,
@@ -40,25 +38,7 @@ async function run(io: CliIo, options: UpgradeOptions, verb: "status" | "finaliz
   const response = verb === "status"
     ? client.json<Upgrade>("/v1/admin/upgrade")
     : client.json<Upgrade>("/v1/admin/upgrade/finalize", { method: "POST", json });
-  const upgrade = await response.catch(async (cause) => {
-    if (!(cause instanceof CliError) || cause.code !== "not_found") throw cause;
-    const older = statusOfOlderNode(await client.json<ClusterStatus>("/v1/cluster"));
-    if (verb === "status") return older;
-    throw new CliError("older_version", `Cannot finalize yet: ${older.nextStep}`, { cause });
-  });
-  await (options.output === "json" ? printJson : printUpgrade)(io, upgrade);
-}
-
-/** Releases before 0.5.0 only list their members, and those before 0.2.0 do so without versions. */
-function statusOfOlderNode(cluster: ClusterStatus): Upgrade {
-  const members = cluster.members.map(({ name, version = null, protocol = null }) => (
-    { name, version, protocol, protocolMax: null }
-  ));
-  const protocol = Math.min(...members.flatMap((member) => member.protocol ?? []));
-  const pin = Number.isFinite(protocol) ? protocol : "set to its current protocol";
-  const nextStep = `restart each older node on the new release, with --peer-protocol ${pin}`;
-  const protocols = { protocol, targetProtocol: protocolVersionMax, downgradeProtocol: null };
-  return { state: "blocked", ...protocols, members, standbys: [], blockers: [nextStep], nextStep };
+  await (options.output === "json" ? printJson : printUpgrade)(io, await response);
 }
 
 async function printUpgrade(io: CliIo, upgrade: Upgrade): Promise<void> {
@@ -69,8 +49,6 @@ async function printUpgrade(io: CliIo, upgrade: Upgrade): Promise<void> {
   await printTable(io, ["name", "version", "protocol", "supports"], rows);
   const downgrade = downgradeProtocol !== null
     ? `possible, to the release with peer protocol ${downgradeProtocol}`
-    : state !== "finalized"
-    ? "not known to be possible"
     : "not possible";
   const lines = [
     ...standbys.map(({ clusterId, protocol, registeredAt }) =>

@@ -9,7 +9,6 @@
 import type { NodeId } from "../../../consensus/mod.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { changeAccess } from "../../../sharding/cluster/access_calls.ts";
-import { knownOlderMember } from "../../../sharding/cluster/features.ts";
 import { goneFrom } from "../../../sharding/cluster/peer_book.ts";
 import { onlyHeldBy } from "../../../sharding/cluster/state/placement_state.ts";
 import {
@@ -134,9 +133,7 @@ function whyNoLayout(parts: ClusterParts, layout: string): AdminOutcome | undefi
   if (!isFullyReplicated(parts.machine.state)) {
     return refused("invalid", `${cannot}: ${partlyReplicated}`);
   }
-  const older = knownOlderMember(parts, "leaderLayout");
-  if (older === undefined) return undefined;
-  return refused("member_missing", `${cannot}: ${older} runs an older version; upgrade it first`);
+  return undefined;
 }
 
 async function onMember(

@@ -5,7 +5,6 @@
  */
 import type { Deadline } from "../../../storage/env/mod.ts";
 import { ConsensusError } from "../../../consensus/mod.ts";
-import { isConfirmed } from "../../../sharding/cluster/features.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../../../sharding/cluster/parts.ts";
 import { withoutEtcdUrl } from "../../../sharding/cluster/state/member.ts";
 import type { StaleShard } from "../../../sharding/cluster/state/reconciliation_state.ts";
@@ -15,7 +14,7 @@ import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 /** Writes the members table of a new cluster, with its founders. */
 export async function writeMembersTable(parts: ClusterParts, options: Deadline): Promise<void> {
   const { identity, who, machine } = parts;
-  const { clusterId } = identity;
+  const { clusterId, protocol } = identity;
   if (machine.state.clusterId !== "") {
     if (machine.state.clusterId === clusterId) return;
     // The folder was turned into a new cluster (`recover_quorum.ts`).
@@ -26,30 +25,20 @@ export async function writeMembersTable(parts: ClusterParts, options: Deadline):
     ));
     // A standby takes its definitions from the archive.
     const mayDiffer = copies.length > 1 && !roleOf(machine.state).replays;
-    const isSupported = isConfirmed(parts, nodeId, "reconciliation");
-    if (mayDiffer && !isSupported) {
-      const reason = "the node runs with an older --peer-protocol; stop it, run recover-quorum " +
-        "again and start it without that flag";
-      parts.logger.log("error", "reconciliation_skipped", { reason });
-    }
-    const stale = mayDiffer && isSupported ? copies : undefined;
-    const version = isConfirmed(parts, nodeId, "rangeChecks")
-      ? firstVersion(parts, copies)
-      : undefined;
-    const keepsArchives = machine.state.archives.length > 0 &&
-      isConfirmed(parts, nodeId, "timelineLinks");
-    const kind = keepsArchives ? "recover_archived" : "recover";
+    const stale = mayDiffer ? copies : undefined;
+    const version = firstVersion(parts, copies);
+    const kind = machine.state.archives.length > 0 ? "recover_archived" : "recover";
     const command = { kind, clusterId, nodeId, shards, stale, version } as const;
     await proposeMeta(parts, command, options);
     // An idle shard without an oracle would go on serving reads at a version from before the recovery.
-    if (version !== undefined && copies.length === 1) await parts.reach?.(version, options);
+    if (copies.length === 1) await parts.reach?.(version, options);
     return;
   }
   const members = identity.founders.map((member) =>
     member.nodeId === identity.nodeId ? { ...member, ...withoutEtcdUrl(who) } : member
   );
   const { replicaCount } = parts;
-  const command = { kind: "create", clusterId, members, replicaCount } as const;
+  const command = { kind: "create", clusterId, members, replicaCount, protocol } as const;
   await proposeMeta(parts, command, options);
 }
 

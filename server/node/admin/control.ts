@@ -47,11 +47,6 @@ import {
   proposeMeta,
   shardGroupsOf,
 } from "../../../sharding/cluster/parts.ts";
-import {
-  FeatureGate,
-  joinRefusal,
-  whyUnavailable,
-} from "../../../sharding/cluster/feature_gate.ts";
 import { goneFrom, PeerBook } from "../../../sharding/cluster/peer_book.ts";
 import { serveRecovery } from "../../../sharding/placement/shard_recovery.ts";
 import { serveCopies } from "../../../sharding/placement/shards_view.ts";
@@ -65,7 +60,7 @@ import { preview } from "./preview.ts";
 import { ClusterStatus } from "./status.ts";
 import { StopGuard } from "./stop_guard.ts";
 
-/** An older program answers null to an order that it does not know. */
+/** The previous release responds with null to a command that it does not know. */
 const adminKind = jsonKind<AdminCommand, AdminOutcome | null>("admin");
 const proposeKind = jsonKind<MetaCommand, AdminOutcome>("propose");
 
@@ -77,7 +72,6 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   cannotStore = false;
   /** Resolves once this node, if it leads a new cluster, has written the members table or failed to. */
   created: Promise<void> = Promise.resolve();
-  readonly features: FeatureGate;
   readonly stopGuard: StopGuard;
   readonly #events: EventRecorder;
   readonly #parts: ClusterParts;
@@ -98,7 +92,6 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   constructor(parts: ClusterParts) {
     super(parts);
     this.#parts = parts;
-    this.features = new FeatureGate(parts, this);
     this.stopGuard = new StopGuard(parts, this);
     const balancer = new Balancer(parts, (options) => this.shards(options));
     this.#keeper = new ClusterKeeper(parts, balancer);
@@ -211,16 +204,9 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     return state.members.filter((member) => member.nodeId < nodeId && !isThread(member)).length;
   }
 
-  /** Records a naming key, unless there is one. Returns why that is not possible yet. @throws as `propose` does. */
-  async recordNamingKey(key: string, options: Deadline): Promise<string | undefined> {
-    const reason = whyUnavailable(this.#parts, "tokenNaming");
-    if (reason === undefined) await this.propose({ kind: "naming_key", key }, options);
-    return reason;
-  }
-
-  /** Tells whether a release with this protocol can read all that the cluster is known to have written. */
-  admitsProtocol(protocolVersion: number): boolean {
-    return joinRefusal(this.#parts, { name: "", protocolVersion }) === undefined;
+  /** Records a naming key, unless there is one. @throws as `propose` does. */
+  async recordNamingKey(key: string, options: Deadline): Promise<void> {
+    await this.propose({ kind: "naming_key", key }, options);
   }
 
   /** Lost files come first: the advice for them keeps an operator from a harmful restart. */

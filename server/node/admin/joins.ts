@@ -5,11 +5,12 @@
  */
 import { PeerCallError } from "../../../consensus/mod.ts";
 import { jsonKind, packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
-import { featureRefusal, joinRefusal } from "../../../sharding/cluster/feature_gate.ts";
+import { clusterVersion } from "../../../sharding/cluster/cluster_version.ts";
 import {
   checkIntroduction,
   type JoinQuestion,
   type MembershipGrant,
+  whyTooOld,
 } from "../../../sharding/cluster/bootstrap/introduction.ts";
 import { idsCalled, isThread, machineCount } from "../../../sharding/cluster/state/machines.ts";
 import { isPlaceOf, memberOfId, memberOfName } from "../../../sharding/cluster/state/meta_state.ts";
@@ -20,7 +21,6 @@ import { shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
 import { checkMembersTable } from "./bootstrap.ts";
 
 const joinKind = jsonKind<JoinQuestion, MembershipGrant>("join");
-/** An older leader would take a further thread for a node. */
 const threadKind = jsonKind<JoinQuestion, MembershipGrant>("join_thread");
 
 const joinMsMax = 15_000;
@@ -46,10 +46,8 @@ async function forwardJoin(
   const { calls, metaGroup: group, clock, machine, whyStaysAlone } = parts;
   const isAlone = machineCount(machine.state.members.filter(({ isExpected }) => !isExpected)) <= 1;
   if (isAlone && whyStaysAlone !== undefined) throw new PeerCallError("refused", whyStaysAlone);
-  const { protocolVersion = 0, hasThreads } = asked;
+  const { protocolVersion, hasThreads } = asked;
   const question = { ...who, protocolVersion, hasThreads };
-  const tooOld = joinRefusal(parts, question);
-  if (tooOld !== undefined) throw new PeerCallError("refused", tooOld);
   const deadlineMs = clock.monotonicMs() + joinMsMax;
   const call = { kind: isThread(who) ? threadKind : joinKind, group, question };
   // The same nonce gets the same place.
@@ -65,8 +63,8 @@ async function addMember(
   checkMembersTable(parts);
   const { machine, identity, channel } = parts;
   const who = checkIntroduction(asked);
-  const unsupported = isThread(who) ? featureRefusal(parts, "dataThreads") : undefined;
-  if (unsupported !== undefined) throw new PeerCallError("refused", unsupported);
+  const tooOld = whyTooOld({ ...who, protocolMax: asked.protocolVersion }, clusterVersion(parts));
+  if (tooOld !== undefined) throw new PeerCallError("refused", tooOld);
   const known = memberOfName(machine.state, who.name);
   const keepsThreads = asked.hasThreads === true && who.role !== "witness" &&
     who.role !== "router";
@@ -111,7 +109,7 @@ async function addMember(
     role: member.role,
     founders: isFounder ? identity.founders : machine.state.members,
     isFounder,
-    finalizedProtocol: machine.state.finalizedProtocol,
+    finalizedProtocol: clusterVersion(parts),
     ...layoutFrom(identity),
   };
 }

@@ -9,12 +9,7 @@
  *
  * @module
  */
-import {
-  ignoreCallFailure,
-  type Membership,
-  type NodeId,
-  peerSupports,
-} from "../../../consensus/mod.ts";
+import { ignoreCallFailure, type Membership, type NodeId } from "../../../consensus/mod.ts";
 import { type ClusterParts, knownGroupsOf } from "../../../sharding/cluster/parts.ts";
 import { machineOf } from "../../../sharding/cluster/state/machines.ts";
 import { memberOfId, memberOfName } from "../../../sharding/cluster/state/meta_state.ts";
@@ -124,8 +119,7 @@ export class StopGuard {
   }
 
   async #reportOf(nodeId: NodeId): Promise<Report> {
-    const { channel, calls, clock, metaGroup: group } = this.#parts;
-    if (!peerSupports(channel, nodeId, "stopStates")) return healthy;
+    const { calls, clock, metaGroup: group } = this.#parts;
     const call = { kind: stateKind, group, question: null, isUrgent: true };
     return await calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + responseMsMax })
       .catch(ignoreCallFailure) ?? silent;

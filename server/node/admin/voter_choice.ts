@@ -7,7 +7,6 @@
  * @module
  */
 import type { NodeId } from "../../../consensus/mod.ts";
-import { whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
 import type { ClusterParts } from "../../../sharding/cluster/parts.ts";
 import { votingMembers } from "../../../sharding/cluster/state/machines.ts";
 import type { Member } from "../../../sharding/cluster/state/member.ts";
@@ -38,7 +37,7 @@ export function chooseMetaVoters(
   { state = sources.machine.state, preferredId, isAvailable }: ChoiceOptions,
 ): readonly NodeId[] | undefined {
   const members = votingMembers(state.members);
-  if (!members.some(({ zone }) => zone) || whyUnavailable(sources, "reserves")) return undefined;
+  if (!members.some(({ zone }) => zone)) return undefined;
   const { membership: { voters }, leaderId } = sources.metaGroup;
   const meritsOf = ({ nodeId, isDraining }: Member) => [
     !isDraining,

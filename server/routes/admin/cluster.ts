@@ -343,7 +343,6 @@ export const clusterRoutes = tagged("Cluster", [
         listSchema({ type: "string" }),
         "Nodes and zones that the cluster cannot lose after a drain or a removal",
       ),
-      "unreconciled?": described("string", "Reason why recovered shards cannot be reconciled yet"),
     }),
     problems: [...writeProblems, "not_found", "refused", "changing"],
     async handle(exchange) {
@@ -362,7 +361,7 @@ export const clusterRoutes = tagged("Cluster", [
         : await cluster.run(command, { deadlineMs });
       if (outcome.isDone) {
         const { nodeId = null, isChanging, ranges, moves, recoveries } = outcome;
-        const { reconciliation, whyUnreconciled } = outcome;
+        const { reconciliation } = outcome;
         const more = {
           ...isChanging && { changing: true },
           ...warnings.length > 0 && { warnings },
@@ -371,7 +370,6 @@ export const clusterRoutes = tagged("Cluster", [
           ...recoveries && { recoveries: recoveries.map(recoveryObject) },
           ...reconciliation &&
             { reconciliation: { phase: reconciliation.phase, report: reconciliation.report } },
-          ...whyUnreconciled && { unreconciled: whyUnreconciled },
         };
         return exchange.answerObject({ done: true, nodeId, ...more });
       }

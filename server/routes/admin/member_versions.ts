@@ -14,8 +14,8 @@ export interface MemberVersion {
   readonly protocol: number | null;
 }
 
-type Reported = { readonly version: string; readonly protocol?: number };
-type Member = { readonly name: string; readonly nodeId: number };
+type Reported = { readonly version: string; readonly protocol: number };
+type Member = { readonly name: string };
 
 /** Schema of the fields of {@linkcode MemberVersion}. */
 export const memberVersionProperties = {
@@ -25,14 +25,9 @@ export const memberVersionProperties = {
 
 const responseMsMax = 250;
 
-/** Releases before 0.2.0 report no protocol, so the one negotiated with them is used. */
-export function memberVersion(
-  { peers }: Pick<AppContext, "peers">,
-  { nodeId, reported }: { readonly nodeId: number; readonly reported: Reported | undefined },
-): MemberVersion {
-  if (reported === undefined) return { version: null, protocol: null };
-  const negotiated = peers.isConnected(nodeId) ? peers.protocolOf(nodeId) : null;
-  return { version: reported.version, protocol: reported.protocol ?? negotiated };
+/** Returns the version of a member from its response, if it gave one. */
+export function memberVersion(reported: Reported | undefined): MemberVersion {
+  return { version: reported?.version ?? null, protocol: reported?.protocol ?? null };
 }
 
 /** Queries the connected members, and returns a lookup of their responses. */
@@ -42,13 +37,11 @@ export async function fetchMemberVersions(
   { waitMs = responseMsMax }: { readonly waitMs?: number } = {},
 ): Promise<(member: Member) => MemberVersion> {
   const { clock, config, peers } = context;
-  // Every release responds to this request, and includes its version.
   const others = await askMembers<Reported>(context, {
     kind: "figures",
     question: null,
     deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + waitMs),
   });
   const own = { version: productVersion, protocol: peers.ownProtocol };
-  return ({ name, nodeId }) =>
-    name === config.nodeName ? own : memberVersion(context, { nodeId, reported: others.get(name) });
+  return ({ name }) => name === config.nodeName ? own : memberVersion(others.get(name));
 }

@@ -415,7 +415,7 @@ function nodeObject(
     zone,
     url,
     peerAddress,
-    ...memberVersion({ peers }, { nodeId, reported: figures }),
+    ...memberVersion(figures),
     alive: isOwn || peers.isConnected(nodeId),
     reported: figures !== undefined,
     seenAt: agoMs === Infinity ? null : new Date(clock.wallMicros() / 1_000 - agoMs).toISOString(),

@@ -29,6 +29,7 @@
  *  1. One list of founders makes at most one cluster, as long as one of its members keeps its folder.
  *  2. A node votes as a founder only with the folder with which it claimed.
  *  3. A founder joins no cluster that has never heard its name, though that answers at a listed address.
+ *  4. The cluster begins with the lowest protocol that its founders offer.
  *
  * @module
  */
@@ -38,6 +39,7 @@ import {
   PeerCallError,
   type PeerChannel,
   protocolVersionMax,
+  protocolVersionMin,
 } from "../../../consensus/mod.ts";
 import type { Clock, Disk, Logger, Random } from "../../../storage/env/mod.ts";
 import { packBody, unpackBody } from "../../shard/rpc/group_calls.ts";
@@ -47,6 +49,7 @@ import {
   type NodeIdentity,
   openClaim,
   openIdentity,
+  protocolField,
   readIdentity,
   writeIdentity,
 } from "../directory/identity.ts";
@@ -59,11 +62,12 @@ import {
   type JoinQuestion,
   type MembershipGrant,
   type WhoAnswer,
+  whyTooOld,
 } from "./introduction.ts";
 import type { Member, MemberIntroduction } from "../state/member.ts";
 import { isPlaceOf } from "../state/meta_state.ts";
 import { membersIn } from "./returning_node.ts";
-import { layoutFrom, layoutText, plainLayout, type ShardLayout } from "../state/shard_layout.ts";
+import { layoutFrom, layoutText, type ShardLayout } from "../state/shard_layout.ts";
 
 /** A founder in the list that all founders share. */
 export interface Founder {
@@ -109,7 +113,7 @@ const clusterIdSizeBytes = 16;
  */
 export async function foundOrJoin(config: FoundingConfig): Promise<NodeIdentity> {
   const { disk, directory, founders, join, returnTo, who } = config;
-  const identityConfig = { ...config, nodeName: who.name };
+  const identityConfig = { ...config, nodeName: who.name, protocol: config.channel.ownProtocol };
   const isAlone = founders === undefined && join === undefined && returnTo === undefined;
   if (readIdentity(disk, directory) !== undefined || isAlone) {
     const identity = await openIdentity(identityConfig);
@@ -152,7 +156,13 @@ async function claimPlace(
 ): Promise<NodeIdentity> {
   const sorted = [...founders].sort((left, right) => left.name < right.name ? -1 : 1);
   const list = sorted.map(({ name, address }) => `${name}=${address}`).join(",");
-  const claim: Claim = { who, founders: list, layout: layoutText(layoutFrom(config.layout)) };
+  const claim: Claim = {
+    who,
+    founders: list,
+    layout: layoutText(layoutFrom(config.layout)),
+    protocol: config.channel.ownProtocol,
+    protocolMax: protocolVersionMax,
+  };
   const earlier = new EarlierCluster(config, config.bootstrap);
   const coordinator = sorted[0].name === who.name
     ? new Coordinator(config, { names: sorted.map(({ name }) => name), list, earlier })
@@ -223,7 +233,7 @@ async function claimPlace(
 }
 
 /**
- * Sends the claim to the coordinator, or withdraws it. Releases before 0.4.0 refuse a withdrawal.
+ * Sends the claim to the coordinator, or withdraws it.
  *
  * @returns `undefined` if it does not answer or refuses.
  */
@@ -331,11 +341,10 @@ async function askJoin(
 }
 
 async function keep(
-  { channel, disk, directory }: FoundingConfig,
+  { disk, directory }: FoundingConfig,
   grant: MembershipGrant,
   who: MemberIntroduction,
 ): Promise<NodeIdentity> {
-  if (grant.finalizedProtocol) channel.raiseProtocol(grant.finalizedProtocol);
   const identity = identityOf(grant, who);
   await writeIdentity(disk, directory, identity);
   return identity;
@@ -347,7 +356,7 @@ class Coordinator {
   readonly #names: readonly string[];
   readonly #list: string;
   readonly #earlier: EarlierCluster;
-  readonly #claims = new Map<string, MemberIntroduction>();
+  readonly #claims = new Map<string, { who: MemberIntroduction; protocol: number }>();
   #making: Promise<NodeIdentity> | undefined;
   #hasGivenUp = false;
 
@@ -387,7 +396,7 @@ class Coordinator {
       );
     }
     const layout = layoutFrom(this.#config.layout);
-    const { layout: claimed = layoutText(plainLayout) } = claim;
+    const { layout: claimed, protocol = protocolVersionMin } = claim;
     if (claimed !== layoutText(layout)) {
       throw new PeerCallError(
         "other_founders",
@@ -401,11 +410,11 @@ class Coordinator {
         `${this.#config.who.name} is no longer the bootstrap coordinator`,
       );
     }
-    if (this.#making === undefined) this.#claims.set(who.name, who);
+    if (this.#making === undefined) this.#claims.set(who.name, { who, protocol });
     if (!this.#earlier.isRuledOut) this.withdraw(this.#config);
     const missing = this.#names.filter((name) => !this.#claims.has(name));
     if (missing.length > 0) return { missing };
-    if (![...this.#claims.values()].some(({ role }) => role === "data")) {
+    if (![...this.#claims.values()].some((one) => one.who.role === "data")) {
       throw new PeerCallError(
         "other_founders",
         `Cannot bootstrap the cluster: none of ${this.#names.join(", ")} is a voting data node`,
@@ -413,7 +422,7 @@ class Coordinator {
     }
     this.#making ??= this.#make();
     const identity = await this.#making;
-    return { missing, grant: grantOf(identity, who) };
+    return { missing, grant: grantOf(identity, claim) };
   }
 
   async #make(): Promise<NodeIdentity> {
@@ -421,7 +430,7 @@ class Coordinator {
     const founders = this.#names.map((name, index): Member => {
       const claimed = this.#claims.get(name);
       if (claimed === undefined) throw new TypeError(`${name} has claimed`);
-      return { ...claimed, nodeId: index + 1, isExpected: false, isDraining: false };
+      return { ...claimed.who, nodeId: index + 1, isExpected: false, isDraining: false };
     });
     const own = founders.find(({ name }) => name === who.name) ?? founders[0];
     const identity: NodeIdentity = {
@@ -434,6 +443,7 @@ class Coordinator {
       isFounder: true,
       lastSegment: 0,
       ...layoutFrom(this.#config.layout),
+      ...protocolField(Math.min(...this.#claims.values().map(({ protocol }) => protocol))),
     };
     // No node may hear of the cluster before it is durable: after a crash this node could make another.
     await writeIdentity(disk, directory, identity);
@@ -476,7 +486,7 @@ function answerClaim(
   members: readonly Member[],
 ): ClaimAnswer {
   const who = checkIntroduction(claim.who);
-  const grant = grantOf(identity, who);
+  const grant = grantOf(identity, claim);
   const member = members.find(({ nodeId }) => nodeId === grant.nodeId);
   if (members.length > 0 && (member === undefined || !isPlaceOf(member, who))) throw lostData(who);
   return { missing: [], grant };
@@ -489,17 +499,25 @@ function lostData({ name }: MemberIntroduction): PeerCallError {
   );
 }
 
-/** Grants a founder its place. @throws {PeerCallError} `lost_data` if its nonce is another. */
-function grantOf(identity: NodeIdentity, who: MemberIntroduction): MembershipGrant {
+/**
+ * Grants a founder its place.
+ *
+ * @throws {PeerCallError} `lost_data` if its nonce is another; `other_founders` if it has restarted with an older release.
+ */
+function grantOf(identity: NodeIdentity, claim: Claim): MembershipGrant {
+  const { who, protocolMax = protocolVersionMin } = claim;
+  const { clusterId, founders, protocol: finalizedProtocol } = identity;
+  const tooOld = whyTooOld({ name: who.name, protocolMax }, finalizedProtocol);
+  if (tooOld !== undefined) throw new PeerCallError("other_founders", tooOld);
   const founder = identity.founders.find(({ name, nonce }) =>
     name === who.name && nonce === who.nonce
   );
   if (founder === undefined || !identity.isFounder) {
     throw lostData(who);
   }
-  const { clusterId, founders } = identity;
   const { nodeId, role } = founder;
-  return { clusterId, nodeId, role, founders, isFounder: true, ...layoutFrom(identity) };
+  const layout = layoutFrom(identity);
+  return { clusterId, nodeId, role, founders, isFounder: true, finalizedProtocol, ...layout };
 }
 
 function answerWho({ channel }: FoundingConfig, answer: () => WhoAnswer): void {

@@ -4,7 +4,7 @@
  * @module
  */
 import { type NodeId, PeerCallError } from "../../../consensus/mod.ts";
-import type { NodeIdentity } from "../directory/identity.ts";
+import { type NodeIdentity, protocolField } from "../directory/identity.ts";
 import { isThread } from "../state/machines.ts";
 import {
   type Member,
@@ -22,14 +22,14 @@ export interface WhoAnswer {
   /** 0 if it is not in a cluster. */
   readonly nodeId: NodeId;
   readonly clusterId: string;
-  /** The nodes that a member knows of: founders, members, and those of its own list. Absent in older versions. */
+  /** The nodes that a member knows of: founders, members, and those of its own list. Absent on a node that is in no cluster. */
   readonly names?: readonly string[];
 }
 
 /** The question `join`. */
 export interface JoinQuestion extends MemberIntroduction {
-  /** The newest version of the peers' protocol that its program knows. Absent in older versions. */
-  readonly protocolVersion?: number;
+  /** The newest version of the peers' protocol that its program knows. */
+  readonly protocolVersion: number;
   /** Set if the folders of its further threads are there. Otherwise they are lost with the member that it was. */
   readonly hasThreads?: true;
 }
@@ -39,18 +39,21 @@ export interface Claim {
   readonly who: MemberIntroduction;
   /** The founder's list of founders, as `name=address` in order of names. */
   readonly founders: string;
-  /** Its layout as text. Absent in older versions, which have the plain one. */
-  readonly layout?: string;
+  /** Its layout as text. */
+  readonly layout: string;
+  /** The protocol that it offers, and the highest of its release. Release 0.6.0 sends neither. */
+  readonly protocol?: number;
+  readonly protocolMax?: number;
 }
 
-/** The place of a new member. Older versions name no layout: it is the plain one. */
+/** The place of a new member. */
 export interface MembershipGrant extends Partial<ShardLayout> {
   readonly clusterId: string;
   readonly nodeId: NodeId;
   readonly role: MemberRole;
   readonly founders: readonly Member[];
   readonly isFounder: boolean;
-  /** Overrides `--peer-protocol` at once: a member that seems older would suspend features for all. */
+  /** The cluster version. The member knows it before it has applied the log. */
   readonly finalizedProtocol?: number;
 }
 
@@ -73,6 +76,16 @@ export function checkIntroduction(who: MemberIntroduction): MemberIntroduction {
   return { name, role, zone, peerAddress, apiUrl, nonce, ...machine !== undefined && { machine } };
 }
 
+/** Returns why a node cannot become a member of a cluster with a version, if its release is too old. */
+export function whyTooOld(
+  { name, protocolMax }: { readonly name: string; readonly protocolMax: number },
+  clusterVersion = 0,
+): string | undefined {
+  if (protocolMax >= clusterVersion) return undefined;
+  return `${name} runs an older version, and this cluster requires peer protocol ${clusterVersion}: ` +
+    "upgrade it first";
+}
+
 /** Returns the identity of a new member. */
 export function identityOf(grant: MembershipGrant, who: MemberIntroduction): NodeIdentity {
   const { clusterId, nodeId, role, founders, isFounder } = grant;
@@ -86,6 +99,7 @@ export function identityOf(grant: MembershipGrant, who: MemberIntroduction): Nod
     isFounder,
     lastSegment: 0,
     ...layoutFrom(grant),
+    ...protocolField(grant.finalizedProtocol),
     // It has no shard until one is placed on it.
     ...isThread(who) && {
       shards: { epoch: 0, serving: [], coming: [], placed: firstShards(layoutFrom(grant)).current },

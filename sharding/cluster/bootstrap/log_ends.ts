@@ -8,7 +8,7 @@
  * (`node/damaged_data.ts`).
  *
  * ```
- * log_end   the remembered end of the receiver's log; since version 14 [that end, the sender's end]
+ * log_end   [the remembered end of the receiver's log, the sender's end]
  * response  the receiver's end
  * ```
  *
@@ -25,7 +25,6 @@ import {
   isCallFailure,
   type NodeId,
   type PeerChannel,
-  peerSupports,
 } from "../../../consensus/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 import { packBody, unpackBody } from "../../shard/rpc/group_calls.ts";
@@ -34,7 +33,7 @@ import { packBody, unpackBody } from "../../shard/rpc/group_calls.ts";
 export interface LogEndsConfig {
   readonly channel: Pick<
     PeerChannel,
-    "handle" | "onPeer" | "call" | "setPeers" | "protocolOf" | "heardAtMs"
+    "handle" | "onPeer" | "call" | "setPeers" | "heardAtMs"
   >;
   readonly clock: Clock;
   readonly log: { readonly end: number };
@@ -67,8 +66,7 @@ export class LogEnds {
     this.#config = config;
     this.atStart = config.log.end;
     config.channel.handle(kind, (source, body) => {
-      const ends = unpackBody<number | readonly [number, number]>(body);
-      const [remembered, sourceEnd] = typeof ends === "number" ? [ends, 0] : ends;
+      const [remembered, sourceEnd] = unpackBody<readonly [number, number]>(body);
       this.remember(source, sourceEnd);
       this.#heard(remembered);
       return Promise.resolve(packBody(config.log.end));
@@ -92,26 +90,22 @@ export class LogEnds {
     if (end > this.of(nodeId)) this.#known.set(nodeId, end);
   }
 
-  /** Compares the ends with each connected member that has not acknowledged them, is silent, or must be polled. */
+  /** Compares the ends with each connected member that has not acknowledged them, or is silent. */
   refresh(): void {
     const { channel, clock, log: { end } } = this.#config;
     const nowMs = clock.monotonicMs();
     for (const [nodeId, acknowledged] of this.#connected) {
       const isCurrent = acknowledged.ownEnd === end && acknowledged.peerEnd >= this.of(nodeId);
       const isSilent = nowMs - channel.heardAtMs(nodeId) > silentMs;
-      if (!isCurrent || isSilent || this.#isPolled(nodeId)) this.#exchange(nodeId, acknowledged);
+      if (!isCurrent || isSilent) this.#exchange(nodeId, acknowledged);
     }
-  }
-
-  #isPolled(nodeId: NodeId): boolean {
-    return !peerSupports(this.#config.channel, nodeId, "pushedLogEnds");
   }
 
   /** Tells a member how far its log reached, and remembers its answer. */
   #exchange(nodeId: NodeId, acknowledged: Acknowledged): void {
     const { channel, clock, log: { end: ownEnd }, onFatal } = this.#config;
     const options = { deadlineMs: clock.monotonicMs() + callMsMax };
-    const ends = this.#isPolled(nodeId) ? this.of(nodeId) : [this.of(nodeId), ownEnd];
+    const ends = [this.of(nodeId), ownEnd];
     channel.call(nodeId, kind, packBody(ends), options)
       .then((body) => {
         const peerEnd = unpackBody<number>(body);

@@ -8,16 +8,14 @@
  * @module
  */
 import { ConsensusError, isCallFailure, type PeerChannel } from "../../../consensus/mod.ts";
-import { ignoring, PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
-import { StorageError } from "../../../storage/mod.ts";
+import { PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
 import { packBody, unpackBody } from "../../shard/rpc/group_calls.ts";
 import { groupDirectory, type HostedFolder, metaGroupId } from "../directory/data_folder.ts";
-import { type NodeIdentity, readLegacyIdentity } from "../directory/identity.ts";
+import type { NodeIdentity } from "../directory/identity.ts";
 import type { WhoAnswer } from "./introduction.ts";
 import { machineCount } from "../state/machines.ts";
 import type { Member } from "../state/member.ts";
 import { readMetaFile } from "../directory/meta_machine.ts";
-import { membersIn } from "./returning_node.ts";
 
 /** A locked data folder, and the connection to its peers. */
 export interface PeerCheckConfig extends HostedFolder {
@@ -28,36 +26,6 @@ export interface PeerCheckConfig extends HostedFolder {
 
 const askMsMax = 3_000;
 const repeatMs = 10_000;
-/** The handshake error of releases with peer protocol 1 or 2. It has no code. */
-const legacyRefusal = /versions \d+ to \d+ are not spoken here/;
-
-/**
- * Refuses to convert an old folder while a member runs a release that shares no peer protocol with this one.
- * Must be called before the first write to the folder.
- *
- * @throws {ConsensusError} `refused`.
- */
-export async function checkRollingUpgrade(config: PeerCheckConfig): Promise<void> {
-  const { disk, dataDirectory } = config;
-  // Opening the folder reports a failure.
-  const identity = ignoring(StorageError, () => readLegacyIdentity(disk, dataDirectory));
-  if (identity === undefined) return;
-  const { nodeId, founders } = identity;
-  const table = membersIn(disk, dataDirectory);
-  const others = (table.length > 0 ? table : founders).filter((member) => member.nodeId !== nodeId);
-  const addresses = [...others.map(({ peerAddress }) => peerAddress), ...config.addresses];
-  const old = (await askWho({ ...config, addresses }))
-    .filter(({ failure = "" }) => legacyRefusal.test(failure)).map(({ address }) => address);
-  if (old.length === 0) return;
-  throw new ConsensusError(
-    "refused",
-    `Cannot upgrade ${dataDirectory}: there is no rolling upgrade from the release that runs at ` +
-      `${
-        old.join(", ")
-      } (peer protocol 2 or older). The folder is unchanged, and the old release can ` +
-      "still use it. Stop all nodes, then start them with this release: see docs/runbooks/upgrade.md",
-  );
-}
 
 /**
  * Refuses a folder that has always been a cluster of one node, if a configured peer belongs to another cluster.
@@ -136,7 +104,8 @@ async function foreignPeers(config: PeerCheckConfig, { clusterId }: NodeIdentity
   ).join(", ");
 }
 
-function askWho(
+/** Asks each address who runs there. */
+export function askWho(
   { channel, clock, addresses }: PeerCheckConfig,
 ): Promise<{ address: string; who?: WhoAnswer; failure?: string }[]> {
   const deadlineMs = clock.monotonicMs() + askMsMax;

@@ -19,6 +19,9 @@
  * Format 6 is the same for a folder that need not hold all shards: older versions would take it for the whole.
  * Format 7 is that of a folder with encryption, with or without `"shards"`: older versions would see damage in it.
  *
+ * From cluster version 20 on, the format is `"peer protocol N"`: the fields of format 7, and `"isEncrypted"`. Every
+ * release reads this file first, so an older one refuses the directory unchanged, and quotes the format in its error.
+ *
  * `CLAIM` holds the nonce of a node that is not in a cluster yet: see `founding.ts`. It goes once `NODE` is
  * there, because a nonce counts once.
  *
@@ -31,7 +34,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { NewestSegment, NodeId } from "../../../consensus/mod.ts";
+import { type NewestSegment, type NodeId, protocolVersionMax } from "../../../consensus/mod.ts";
 import { type Disk, type Logger, type Random, withFile } from "../../../storage/env/mod.ts";
 import { DiskError, Semaphore, tryParseJson } from "../../../storage/env/mod.ts";
 import { folderLayouts, ownEntries, StorageError } from "../../../storage/mod.ts";
@@ -45,6 +48,9 @@ const placedFormat = 6;
 const shardsFormat = 5;
 const layoutFormat = 4;
 const plainFormat = 3;
+const versionedFormat = /^peer protocol (\d+)$/;
+/** Release 0.6.0 cannot read the versioned format, so its version is not stored here. */
+const versionedProtocolMin = 20;
 /** The name of the file with the identity. */
 export const identityName = "NODE";
 /** Tells what is being restored into a folder; gone once `NODE` is there. See `backup/restore/restored_folder.ts`. */
@@ -73,6 +79,8 @@ export interface NodeIdentity extends ShardLayout {
   readonly lastSegment: number;
   /** Absent while the folder has the shards with which the cluster was made. */
   readonly shards?: HeldShards;
+  /** The cluster version that this directory requires. It is stored from version 20 on. */
+  readonly protocol?: number;
 }
 
 /** The shards of a folder (`node/shard_set.ts`). */
@@ -105,6 +113,8 @@ export interface IdentityConfig {
   readonly nodeName: string;
   /** The layout of a new cluster, as far as it is given. */
   readonly layout?: Partial<ShardLayout>;
+  /** The version of a new cluster. */
+  readonly protocol?: number;
 }
 
 /**
@@ -120,6 +130,7 @@ export async function openIdentity(config: IdentityConfig): Promise<NodeIdentity
       clusterId: config.random.bytes(clusterIdSizeBytes).toHex(),
       nonce: config.random.bytes(clusterIdSizeBytes).toHex(),
       layout: layoutFrom(config.layout),
+      protocol: config.protocol,
     });
     await writeIdentity(disk, directory, identity);
     logger.log("info", "node_created", { clusterId: identity.clusterId, nodeName });
@@ -218,10 +229,11 @@ export async function writeRemoval(
 /** Returns the identity of a cluster with one node. */
 export function loneIdentity(
   nodeName: string,
-  { clusterId, nonce, layout }: {
+  { clusterId, nonce, layout, protocol }: {
     readonly clusterId: string;
     readonly nonce: string;
     readonly layout: ShardLayout;
+    readonly protocol?: number;
   },
 ): NodeIdentity {
   const founder: Member = {
@@ -245,7 +257,13 @@ export function loneIdentity(
     isFounder: true,
     lastSegment: 0,
     ...layout,
+    ...protocolField(protocol),
   };
+}
+
+/** Returns the field of an identity for a cluster version, if that version is stored. */
+export function protocolField(protocol = 0): Pick<NodeIdentity, "protocol"> {
+  return protocol >= versionedProtocolMin ? { protocol } : {};
 }
 
 /**
@@ -285,28 +303,21 @@ export function hasLogOrGroups(disk: Disk, directory: string): boolean {
 /** Tells whether a folder has an identity without encryption. @throws {StorageError} `corruption` */
 export function isPlainFolder(disk: Disk, directory: string): boolean {
   const path = `${directory}/${identityName}`;
-  return disk.exists(path) && parseFields(readText(disk, path), path).format !== identityFormat;
-}
-
-/** Reads the identity of a folder in format 2, the format of peer protocols 1 and 2. @throws {StorageError} */
-export function readLegacyIdentity(disk: Disk, directory: string): NodeIdentity | undefined {
-  const path = `${directory}/${identityName}`;
-  const isLegacy = disk.exists(path) && parseFields(readText(disk, path), path).format === 2;
-  return isLegacy ? readIdentityFile(disk, path) : undefined;
+  if (!disk.exists(path)) return false;
+  const { format, isEncrypted } = parseFields(readText(disk, path), path);
+  return format !== identityFormat && isEncrypted !== true;
 }
 
 /** Reads an identity from a file of any name. @throws {StorageError} */
 export function readIdentityFile(disk: Disk, path: string): NodeIdentity {
   const fields = parseFields(readText(disk, path), path);
   const { format, clusterId, nodeName, checksum } = fields;
-  if (
-    ![1, 2, plainFormat, layoutFormat, shardsFormat, placedFormat, identityFormat].includes(
-      Number(format),
-    )
-  ) {
+  const protocol = protocolOf(format);
+  const numbered = [1, 2, plainFormat, layoutFormat, shardsFormat, placedFormat, identityFormat];
+  if (protocol === undefined ? !numbered.includes(Number(format)) : protocol > protocolVersionMax) {
     throw new StorageError(
       "unsupported_format",
-      `Cannot open ${path}: it has format ${String(format)}, expected ${identityFormat}`,
+      `Cannot open ${path}: it has format ${String(format)}, which requires a newer release`,
     );
   }
   if (typeof clusterId !== "string" || typeof nodeName !== "string") {
@@ -327,8 +338,12 @@ export function readIdentityFile(disk: Disk, path: string): NodeIdentity {
   // The checksum is right, so this module wrote it.
   const identity = fields as unknown as NodeIdentity;
   const { nodeId, nonce, role, founders, isFounder, lastSegment = 0 } = identity;
-  const layout = { ...layoutFrom(identity), ...identity.shards && { shards: identity.shards } };
-  return { clusterId, nodeName, nodeId, nonce, role, founders, isFounder, lastSegment, ...layout };
+  return {
+    ...{ clusterId, nodeName, nodeId, nonce, role, founders, isFounder, lastSegment },
+    ...layoutFrom(identity),
+    ...identity.shards && { shards: identity.shards },
+    ...protocolField(protocol),
+  };
 }
 
 /** Stores the identity of a folder, durably. @param name Of the file. */
@@ -338,10 +353,13 @@ export async function writeIdentity(
   identity: NodeIdentity,
   name = identityName,
 ): Promise<void> {
-  const { shardCount, partition, shards, ...others } = identity;
+  const { shardCount, partition, shards, protocol, ...others } = identity;
   const isPlain = layoutText(identity) === layoutText(plainLayout);
   const format = shards?.placed === undefined ? shardsFormat : placedFormat;
-  const fields = disk.keys !== undefined
+  const isEncrypted = disk.keys !== undefined;
+  const fields = protocol !== undefined
+    ? { format: `peer protocol ${protocol}`, ...others, shardCount, partition, shards, isEncrypted }
+    : isEncrypted
     ? { format: identityFormat, ...others, shardCount, partition, shards }
     : shards !== undefined
     ? { format, ...others, shardCount, partition, shards }
@@ -397,7 +415,15 @@ function coveredOf(fields: Partial<Record<string, unknown>>): unknown[] {
   covered.push(fields.lastSegment);
   if (format === plainFormat) return covered;
   covered.push(fields.shardCount, fields.partition);
-  return format === layoutFormat ? covered : [...covered, fields.shards];
+  if (format === layoutFormat) return covered;
+  covered.push(fields.shards);
+  return protocolOf(format) === undefined ? covered : [...covered, fields.isEncrypted];
+}
+
+/** Returns the cluster version that the format of `NODE` or `STATE` names, if it names one. */
+export function protocolOf(format: unknown): number | undefined {
+  const digits = versionedFormat.exec(String(format))?.[1];
+  return digits === undefined ? undefined : Number(digits);
 }
 
 function checksumOf(covered: readonly unknown[]): string {

@@ -2,9 +2,8 @@
  * The state machine of the meta group: a small state in memory and one file.
  *
  * ```
- * STATE   JSON line: {"format":1,"index","term","checksum","state"}
- *         format 2 is the same, with made tokens or further threads
- *         the format "peer protocol N" is the same, once the upgrade to that protocol is finalized
+ * STATE   JSON line: {"format":"peer protocol N","index","term","checksum","state"}, for the cluster version N
+ *         formats 1 and 2, of releases up to 0.6.0, have the same fields
  *         with encryption: {"format":3,"checksum","encrypted":"<that line, in base64>"}
  * entry   u64 microseconds since the Unix epoch (the header) | each command as JSON
  * ```
@@ -19,6 +18,7 @@ import {
   type CommittedEntry,
   type EntryId,
   protocolVersionMax,
+  protocolVersionMin,
   type SnapshotSink,
   type SnapshotSource,
   type StateMachine,
@@ -43,7 +43,7 @@ import {
 import { asStorageError, StorageError } from "../../../storage/mod.ts";
 import type { AuditSeal } from "../state/access_state.ts";
 import { groupDirectory, metaGroupId } from "./data_folder.ts";
-import { isThread } from "../state/machines.ts";
+import { protocolOf } from "./identity.ts";
 import type { AdminOutcome } from "../state/member.ts";
 import {
   applyMeta,
@@ -62,12 +62,8 @@ export interface MetaMachineConfig {
 }
 
 const fileName = "STATE";
-const fileFormat = 1;
-/** The same, with made tokens or further threads. An older program would let everybody in, or let threads vote. */
-const closedFormat = 2;
+const unversionedFormats: readonly unknown[] = [1, 2];
 const encryptedFormat = 3;
-/** Older releases quote an unknown format in their error, so this one names the cause. */
-const finalizedFormat = /^peer protocol (\d+)$/;
 const headerSizeBytes = 8;
 
 /** The contents of the file: the state as of a log entry. */
@@ -77,6 +73,8 @@ export interface MetaFile {
   readonly state: MetaState;
   /** Set if it was read from an encrypted file. */
   readonly keyId?: string;
+  /** Set if it was read from a file that releases before 0.6.0 accept. */
+  readonly isOlder?: true;
 }
 
 /** A {@linkcode StateMachine} over a {@linkcode MetaState}. */
@@ -117,9 +115,13 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
   }
 
   /** Writes the file of a new group whose first entry has left a state. @throws {StorageError} */
-  static async begin(config: MetaMachineConfig, state: MetaState): Promise<void> {
-    const applied = { index: 1, term: 1, state };
-    await new MetaMachine(config, applied).#write(applied);
+  static begin(config: MetaMachineConfig, state: MetaState): Promise<void> {
+    return MetaMachine.store(config, { index: 1, term: 1, state });
+  }
+
+  /** Writes the file of a group that is not open, in the current format. @throws {StorageError} */
+  static async store(config: MetaMachineConfig, file: MetaFile): Promise<void> {
+    await new MetaMachine(config, file).#write(file);
   }
 
   /** The state as of `appliedIndex`. */
@@ -282,9 +284,7 @@ export function encodeMetaCommand(out: ByteWriter, command: MetaCommand): void {
 function encode({ index, term, state }: MetaFile): Uint8Array {
   const text = JSON.stringify(state);
   const checksum = crc32(`${index} ${term} ${text}`);
-  const isNew = state.access?.isClosed === true || state.members.some(isThread);
-  const plainFormat = isNew ? closedFormat : fileFormat;
-  const format = state.finalizedProtocol ? `peer protocol ${state.finalizedProtocol}` : plainFormat;
+  const format = `peer protocol ${Math.max(protocolVersionMin, state.finalizedProtocol ?? 0)}`;
   const head = JSON.stringify({ format, index, term, checksum });
   return new TextEncoder().encode(`${head.slice(0, -1)},"state":${text}}\n`);
 }
@@ -317,9 +317,8 @@ function parse(text: string, path: string, keys?: KeyRing): MetaFile {
       throw isMalformed ? corrupt(error.message) : asStorageError(error);
     }
   }
-  const isSupported = format === fileFormat || format === closedFormat ||
-    Number(finalizedFormat.exec(String(format))?.[1]) <= protocolVersionMax;
-  if (!isSupported) {
+  const isUnversioned = unversionedFormats.includes(format);
+  if (!isUnversioned && (protocolOf(format) ?? Infinity) > protocolVersionMax) {
     throw new StorageError(
       "unsupported_format",
       `Cannot read ${path}: it has format ${String(format)}, which requires a newer release`,
@@ -329,7 +328,9 @@ function parse(text: string, path: string, keys?: KeyRing): MetaFile {
   if (checksum !== found) throw corrupt(`checksum is ${String(checksum)}, want ${found}`);
   // The checksum is right, so this module wrote it, but perhaps before a field was added.
   const whole = { ...emptyMetaState, ...state as MetaState };
-  return { index: Number(index), term: Number(term), state: whole };
+  const file = { index: Number(index), term: Number(term), state: whole };
+  const isOlder = isUnversioned || (protocolOf(format) ?? 0) < protocolVersionMin;
+  return isOlder ? { ...file, isOlder } : file;
 }
 
 /** Runs a sync. A failure ends the process, unless there is no room for a new file. */

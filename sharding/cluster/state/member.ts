@@ -4,7 +4,6 @@
  * @module
  */
 import type { NodeId } from "../../../consensus/mod.ts";
-import type { ClusterFeatures } from "../../shard/api/features.ts";
 import type { LeaderView } from "../../shard/rpc/group_calls.ts";
 import type {
   HashRange,
@@ -131,7 +130,6 @@ export const layoutCauses = [
   "operator",
   "setting",
   "placement",
-  "upgrade",
 ] as const;
 
 /** The last automatic choice of a layout (`layout_planner.ts`). Only `load` spreads the leaders. */
@@ -390,8 +388,6 @@ export type AdminOutcome =
     readonly recoveries?: readonly RecoveryView[];
     /** The repairs after the last forced recovery. */
     readonly reconciliation?: ReconciliationView;
-    /** The reason why recovered shards cannot be reconciled yet. */
-    readonly whyUnreconciled?: string;
     /** Of a restore: the later writes that its target is known to lack. */
     readonly notRestored?: readonly string[];
     /** Of a preview: the failure points that the command creates. */
@@ -403,8 +399,6 @@ export type AdminOutcome =
 /** The server's access to the cluster. */
 export interface ClusterAdmin {
   readonly identity: { readonly clusterId: string; readonly nodeId: NodeId };
-  /** Tells which protocol features the members allow. */
-  readonly features: Pick<ClusterFeatures, "isAvailable" | "enable">;
   /** Tells the shard of each key. */
   readonly shardMap: ShardMap;
   /** The change of shards that is in progress. A split or merge hides concurrent moves. */

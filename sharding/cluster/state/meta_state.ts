@@ -93,12 +93,10 @@ export interface MetaState extends RoleState {
   readonly recoveredVersion?: number;
   /** Set by an offline restore. Earlier releases record only an event, which later ones displace. */
   readonly isRestored?: true;
-  /** Protocol features that have left data behind: see `feature_table.ts`. Absent until the first. */
+  /** Only release 0.6.0 reads it: see `sharding/legacy/feature_records.ts`. */
   readonly features?: readonly string[];
-  /** Members offer at least this peer protocol, and older releases stop. Absent until an upgrade is finalized. */
+  /** The cluster version (`cluster_version.ts`). Absent until this release has created or started the cluster. */
   readonly finalizedProtocol?: number;
-  /** The highest peer protocol in which data may have been written. It only informs the operator. */
-  readonly offeredProtocol?: number;
   readonly nextSequence: number;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
@@ -123,8 +121,6 @@ interface Arrival {
    * Absent in entries of older versions, which did not check the address.
    */
   readonly goneIds?: readonly NodeId[];
-  /** In a join, the highest protocol of the node's release; otherwise the one that it offers. Since release 0.5.0. */
-  readonly protocol?: number;
 }
 
 interface JoinCommand extends Arrival {
@@ -133,6 +129,8 @@ interface JoinCommand extends Arrival {
   readonly replacedId?: NodeId;
   /** Further threads that have lost their data with the replaced member. */
   readonly lostIds?: readonly NodeId[];
+  /** The highest protocol of the node's release. Absent in entries before release 0.5.0. */
+  readonly protocol?: number;
 }
 
 /** A command in the log of the meta group. */
@@ -142,6 +140,8 @@ export type MetaCommand =
     readonly clusterId: string;
     readonly members: readonly Member[];
     readonly replicaCount?: number;
+    /** The cluster version, from 20 on. */
+    readonly protocol?: number;
   }
   | JoinCommand
   | Arrival & { readonly kind: "announce"; readonly nodeId: NodeId; readonly logEnd?: number }
@@ -179,9 +179,9 @@ export type MetaCommand =
   | { readonly kind: "links"; readonly positions: readonly LinkPosition[] }
   /** Known since version 13. */
   | { readonly kind: "access"; readonly change: AccessChange }
-  /** Known since version 15. */
+  /** Only release 0.6.0 acts on it: see `sharding/legacy/feature_records.ts`. */
   | { readonly kind: "feature"; readonly feature: string }
-  /** Proposed once the releases of `memberIds` support the protocol. Known since release 0.5.0. */
+  /** Raises the cluster version. Proposed once the releases of `memberIds` support it. */
   | { readonly kind: "finalize"; readonly protocol: number; readonly memberIds: readonly NodeId[] }
   /** Proposed by the worker of a standby before it releases the shards. Known since version 17. */
   | { readonly kind: "retry_scope"; readonly scope: RetryScope }
@@ -252,7 +252,7 @@ export const emptyMetaState: MetaState = {
 export function restoredMetaState(
   reason: string,
   { windowEnd, atMicros }: Pick<MetaState, "windowEnd"> & Pick<ClusterEvent, "atMicros">,
-  { settings, quotas, tokens, features, namingKey }: Configuration = {
+  { settings, quotas, tokens, namingKey }: Configuration = {
     ...nothingImported,
     tokens: [],
   },
@@ -261,11 +261,9 @@ export function restoredMetaState(
   const state: MetaState = {
     ...emptyMetaState,
     isRestored: true,
-    offeredProtocol: protocolVersionMax,
     windowEnd,
     settings,
     ...quotas.length + tokens.length > 0 && { access },
-    ...features && { features },
     ...namingKey !== undefined && { namingKey },
   };
   return withEvent(state, text("restored", "", reason), atMicros);
@@ -355,8 +353,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return done(roleOf(state).replays ? { ...state, retryScope: command.scope } : state);
     case "naming_key": {
       const isKept = state.namingKey !== undefined && !(command.isInherited && replays);
-      const features = [...new Set(state.features).add("tokenNaming")];
-      return done({ ...state, features, namingKey: isKept ? state.namingKey : command.key });
+      return done({ ...state, namingKey: isKept ? state.namingKey : command.key });
     }
     case "feature":
       return done({ ...state, features: [...new Set(state.features).add(command.feature)] });
@@ -503,7 +500,7 @@ export function lastRemovedId({ removedIds }: MetaState): NodeId {
 
 function create(
   state: MetaState,
-  { clusterId, members, replicaCount }: Extract<MetaCommand, { kind: "create" }>,
+  { clusterId, members, replicaCount, protocol }: Extract<MetaCommand, { kind: "create" }>,
   atMicros: number,
 ): MetaApplied {
   // Every leader of a new cluster proposes it. The first one counts.
@@ -515,6 +512,7 @@ function create(
     members: [...members],
     nextNodeId,
     ...replicaCount !== undefined && { replicaCount },
+    ...protocol !== undefined && { finalizedProtocol: protocol },
   };
   const names = members.map(({ name }) => name).join(", ");
   return done(withEvent(made, text("created", "", `with ${names}`), atMicros));
@@ -585,7 +583,7 @@ function firstThreadOf(state: MetaState, { name, role, machine = "" }: MemberInt
 
 function announce(
   state: MetaState,
-  { nodeId, who, goneIds, logEnd, protocol }: Extract<MetaCommand, { kind: "announce" }>,
+  { nodeId, who, goneIds, logEnd }: Extract<MetaCommand, { kind: "announce" }>,
 ): MetaApplied {
   const known = memberOfId(state, nodeId);
   if (known === undefined || known.nonce !== who.nonce) {
@@ -598,8 +596,7 @@ function announce(
     ...{ zone, peerAddress, apiUrl, logEnd: logEnd ?? known.logEnd },
     ...etcdUrl !== undefined && { etcdUrl },
   };
-  const offer = (protocol ?? 0) > (state.offeredProtocol ?? 0) && { offeredProtocol: protocol };
-  return done({ ...withMember(state, announced), ...offer }, nodeId);
+  return done(withMember(state, announced), nodeId);
 }
 
 function expect(state: MetaState, { who, goneIds }: Arrival, atMicros: number): MetaApplied {
@@ -704,13 +701,10 @@ function recover(
     members: state.members.filter((member) => member.nodeId === nodeId),
     removedIds: [...state.removedIds, ...lost.map((member) => member.nodeId)]
       .slice(-removedCountMax),
-    // The survivor may have missed a finalization.
-    offeredProtocol: protocolVersionMax,
     formerClusterIds: clusterIdsOf(state).slice(-formerIdCountMax),
     archives: [],
     ...kind === "recover_archived" && {
       archives: afterForcedRecovery(state.archives).map((one) => ({ ...one, archiverId: nodeId })),
-      features: [...new Set(state.features).add("timelineLinks")],
     },
     ...shards && { shards },
     // An unfinished one may name shards that this member does not have.

@@ -31,8 +31,6 @@ export const cancelledByOperator = "an operator has cancelled it";
 
 /** Most shards of a cluster. */
 export const shardCountMax = 1_024;
-/** The limit of members whose protocol lacks `manyShards`. */
-export const olderShardCountMax = 64;
 /** The replication factor of a cluster that was created without one. */
 export const replicaCountDefault = 3;
 

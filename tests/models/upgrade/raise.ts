@@ -61,7 +61,11 @@ function stepsOf(before: State, mistake: RaiseMistake | undefined): Step<State>[
   }
   if (before.restartCount === restartCountMax) return steps;
   const restartCount = before.restartCount + 1;
-  const crashed = { restartCount, isApplied: false, mark: mark === "synced" ? mark : "absent" } as const;
+  const crashed = {
+    restartCount,
+    isApplied: false,
+    mark: mark === "synced" ? mark : "absent",
+  } as const;
   add("restart with the new release", { ...crashed, process: "new" }, true);
   const old = mark === "synced" ? "refused" : "old";
   add("restart with the old release", { ...crashed, process: old }, true);
