@@ -15,6 +15,14 @@ export {
   measureKinds,
   parseGroupFields,
 } from "../../sharding/shard/documents/language.ts";
+export {
+  checkedEnd,
+  JsonScanner,
+  memberValueStart,
+  nextItemStart,
+  plainEnd,
+  textStart,
+} from "../../sharding/shard/documents/json_grammar.ts";
 export { selectedIndex, withPositions } from "../../sharding/shard/documents/positions.ts";
 export {
   fieldsOfV8,

@@ -7,11 +7,20 @@
  * @module
  */
 import { latin1Bytes, latin1Decode, mayHaveEscapedName } from "../../storage/env/mod.ts";
-import { checkedEnd, compacted, jsonDepthMax, Mark, plainEnd, spaceEnd } from "../node/values.ts";
+import {
+  checkedEnd,
+  compacted,
+  jsonDepthMax,
+  Mark,
+  memberValueStart,
+  nextItemStart,
+  plainEnd,
+  spaceEnd,
+} from "../node/values.ts";
 import { parseExactJsonInSteps } from "./exact_json.ts";
 
-const { quote, comma, colon, backslash, arrayStart, arrayEnd, objectStart, objectEnd } = Mark;
-const [space, slash, nine, letterU] = latin1Bytes(" /9u");
+const { quote, backslash, arrayStart, arrayEnd, objectStart, objectEnd } = Mark;
+const [slash, nine, letterU] = latin1Bytes("/9u");
 const valueName = latin1Bytes('"value"');
 const declined = -1;
 /** Bounds wasted scanning: the bytes before the first document, and the excess of other documents over canonical ones. */
@@ -64,9 +73,8 @@ function cutDocuments(bytes: Uint8Array): { outline: string; documents: JsonDocu
     if (at < 0) return;
     if (at - nameStart !== valueName.length) continue;
     if (!valueName.every((byte, index) => byte === bytes[nameStart + index])) continue;
-    at = spaceEnd(bytes, at);
-    const start = spaceEnd(bytes, at + 1);
-    if (bytes[at] !== colon || !isContainer(bytes[start])) continue;
+    const start = memberValueStart(bytes, at);
+    if (start < 0 || !isContainer(bytes[start])) continue;
     hasSpace = false;
     const end = containerEnd(bytes, start, 0);
     at = end < 0 ? checkedEnd(bytes, start, jsonDepthMax) : end;
@@ -86,33 +94,28 @@ function isContainer(first: number): boolean {
   return first === objectStart || first === arrayStart;
 }
 
-function nextToken(bytes: Uint8Array, start: number): number {
-  if (bytes[start] > space) return start;
-  hasSpace = true;
-  return spaceEnd(bytes, start);
-}
-
 // Each function below returns the position after a part of JSON, or a negative number unless it is canonical.
 
 function containerEnd(bytes: Uint8Array, start: number, depth: number): number {
   if (depth === jsonDepthMax) return declined;
   const closing = bytes[start] === objectStart ? objectEnd : arrayEnd;
-  let at = nextToken(bytes, start + 1);
-  if (bytes[at] === closing) return at + 1;
-  for (let count = 0;; count++, at = nextToken(bytes, at + 1)) {
+  let at = spaceEnd(bytes, start + 1);
+  if (at > start + 1) hasSpace = true;
+  for (let count = 0; bytes[at] !== closing; count++) {
     if (closing === objectEnd) {
-      at = nameEnd(bytes, at, depth * memberCountMax, count);
+      const afterName = nameEnd(bytes, at, depth * memberCountMax, count);
+      at = memberValueStart(bytes, afterName);
       if (at < 0) return declined;
-      at = nextToken(bytes, at);
-      if (bytes[at] !== colon) return declined;
-      at = nextToken(bytes, at + 1);
+      if (at > afterName + 1) hasSpace = true;
     }
-    if (bytes[at] === quote) at = stringEnd(bytes, at);
-    else at = isContainer(bytes[at]) ? containerEnd(bytes, at, depth + 1) : literalEnd(bytes, at);
+    let end: number;
+    if (bytes[at] === quote) end = stringEnd(bytes, at);
+    else end = isContainer(bytes[at]) ? containerEnd(bytes, at, depth + 1) : literalEnd(bytes, at);
+    at = nextItemStart(bytes, end, closing);
     if (at < 0) return declined;
-    at = nextToken(bytes, at);
-    if (bytes[at] !== comma) return bytes[at] === closing ? at + 1 : declined;
+    if (at > (bytes[at] === closing ? end : end + 1)) hasSpace = true;
   }
+  return at + 1;
 }
 
 /** Declines a name that may repeat one of the `count` before it, or may be an integer, which JavaScript sorts first. */

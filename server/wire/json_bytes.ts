@@ -1,5 +1,5 @@
 /**
- * Searches the bytes of JSON without validating them. `sharding/shard/patches/json_scan.ts` validates bytes, and
+ * Searches the bytes of JSON without validating them. `sharding/shard/documents/json_grammar.ts` validates bytes, and
  * `storage/env/json_text.ts` scans text.
  *
  * Each search tests four bytes at a time, so three spaces must follow the end. `(word - ones) & ~word` has the high

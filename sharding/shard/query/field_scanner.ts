@@ -1,7 +1,7 @@
 /**
  * Finds all the fields of a query in one pass over the bytes of a JSON object, without building the object.
  *
- * The pass validates the whole text. It declines invalid JSON and a few rare forms, which the caller then parses: a
+ * The pass validates the whole text with `json_grammar.ts`. It declines invalid JSON and a few rare forms, which the caller then parses: a
  * BOM, an escape in a name that it must compare, a repeated name on a path, a position that is also a name, deep
  * nesting and very many values.
  *
@@ -18,9 +18,10 @@ import {
   scalarOf,
   valuesOf,
 } from "../documents/fields.ts";
+import * as grammar from "../documents/json_grammar.ts";
 import type { ValuePath } from "../documents/positions.ts";
 import { jsonDepthMax } from "../documents/v8_values.ts";
-import * as jsonScan from "../patches/json_scan.ts";
+import { memberOf, stringOf } from "../patches/json_scan.ts";
 import { operandOfText, shortDigitCountMax } from "./exact_sum.ts";
 
 /** A set of paths is a bit mask, which must remain a small integer. */
@@ -29,9 +30,9 @@ const pathCountMax = 30;
 const itemCountMax = 1_024;
 const declined = -1;
 // The inner loops use only local constants and functions, which the compiler folds, unlike imported ones.
-const { checkedEnd, Mark, memberOf, numberEnd, plainEnd, spaceEnd, stringOf } = jsonScan;
-const { quote, comma, colon, backslash, arrayStart, arrayEnd, objectStart, objectEnd } = Mark;
-const [space, minus, decimalPoint, digitZero, digitNine] = latin1Bytes(" -.09");
+const { checkedEnd, Mark, memberValueStart, nextItemStart, plainEnd, spaceEnd } = grammar;
+const { quote, backslash, arrayStart, arrayEnd, objectStart, objectEnd } = Mark;
+const [minus, decimalPoint, digitZero, digitNine] = latin1Bytes("-.09");
 const [letterF, letterN, letterT] = latin1Bytes("fnt");
 
 /** Reads some fields from one document after another. */
@@ -138,14 +139,14 @@ export class FieldScanner {
     isNested: boolean,
   ): number {
     const bytes = this.#bytes;
-    if (mask === 0) return skippedEnd(bytes, start);
+    if (mask === 0) return checkedEnd(bytes, start, jsonDepthMax);
     if (depth > jsonDepthMax) return declined;
     const first = bytes[start];
     if (first === arrayStart) return this.#arrayEnd(start, mask, nameCount, depth, isNested);
     const ended = mask & this.#endMasks[nameCount];
     const end = first === objectStart && ended !== mask
       ? this.#objectEnd(start, mask ^ ended, nameCount, depth)
-      : skippedEnd(bytes, start);
+      : checkedEnd(bytes, start, jsonDepthMax);
     if (end < 0 || ended === 0 || first === letterN) return end;
     if (this.#itemsEnd === 3 * itemCountMax) return declined;
     this.#items[this.#itemsEnd++] = ended;
@@ -159,10 +160,8 @@ export class FieldScanner {
     const lengthMask = this.#lengthMasks[nameCount];
     let seen = 0;
     let at = spaceEnd(bytes, start + 1);
-    if (bytes[at] === objectEnd) return at + 1;
-    // Whitespace is rare, so the loop first tests for the token that it expects.
-    for (;; at++) {
-      if (bytes[at] !== quote && bytes[at = spaceEnd(bytes, at)] !== quote) return declined;
+    while (bytes[at] !== objectEnd) {
+      if (bytes[at] !== quote) return declined;
       let nameEnd = plainEnd(bytes, at + 1);
       if (bytes[nameEnd] !== quote) {
         nameEnd = checkedEnd(bytes, at, 0) - 1;
@@ -171,18 +170,17 @@ export class FieldScanner {
       const named = (lengthMask >> (nameEnd - at - 1) & 1) === 0
         ? 0
         : this.#namedPaths(at + 1, nameEnd, mask, nameCount);
+      at = memberValueStart(bytes, nameEnd + 1);
+      if (at < 0) return declined;
       if ((named & seen) !== 0) return declined;
       seen |= named;
-      at = nameEnd + 1;
-      if (bytes[at] !== colon && bytes[at = spaceEnd(bytes, at)] !== colon) return declined;
-      if (bytes[++at] <= space) at = spaceEnd(bytes, at);
-      at = named === 0
-        ? skippedEnd(bytes, at)
+      const end = named === 0
+        ? checkedEnd(bytes, at, jsonDepthMax)
         : this.#valueEnd(at, named, nameCount + 1, depth + 1, false);
+      at = nextItemStart(bytes, end, objectEnd);
       if (at < 0) return declined;
-      if (bytes[at] <= space) at = spaceEnd(bytes, at);
-      if (bytes[at] !== comma) return bytes[at] === objectEnd ? at + 1 : declined;
     }
+    return at + 1;
   }
 
   #arrayEnd(
@@ -195,8 +193,7 @@ export class FieldScanner {
     const bytes = this.#bytes;
     const positioned = isNested ? 0 : mask & this.#positionMasks[nameCount];
     let at = spaceEnd(bytes, start + 1);
-    if (bytes[at] === arrayEnd) return at + 1;
-    for (let position = 0;; position++, at = spaceEnd(bytes, at + 1)) {
+    for (let position = 0; bytes[at] !== arrayEnd; position++) {
       let selected = 0;
       for (let index = 0; positioned >> index !== 0; index++) {
         if (this.#paths[index][nameCount] === position) selected |= positioned & (1 << index);
@@ -207,9 +204,10 @@ export class FieldScanner {
         if (memberOf({ bytes, start: at, end }, `${position}`) !== undefined) return declined;
         if (this.#valueEnd(at, selected, nameCount + 1, depth + 1, false) < 0) return declined;
       }
-      at = spaceEnd(bytes, end);
-      if (bytes[at] !== comma) return bytes[at] === arrayEnd ? at + 1 : declined;
+      at = nextItemStart(bytes, end, arrayEnd);
+      if (at < 0) return declined;
     }
+    return at + 1;
   }
 
   /** Returns the paths in `mask` whose next segment is the name at [start, end). */
@@ -226,17 +224,6 @@ export class FieldScanner {
     }
     return named;
   }
-}
-
-/** Validates a value and returns its end, with shortcuts for plain strings and numbers. */
-function skippedEnd(bytes: Uint8Array, start: number): number {
-  const first = bytes[start];
-  if (first === quote) {
-    const end = plainEnd(bytes, start + 1);
-    if (bytes[end] === quote) return end + 1;
-  }
-  const isNumber = first >= minus && first <= digitNine;
-  return isNumber ? numberEnd(bytes, start) : checkedEnd(bytes, start, jsonDepthMax);
 }
 
 /** Most fields have one value, and a push to an empty array would allocate space for 17. */
