@@ -44,8 +44,6 @@ export interface RouteDescription {
   readonly isAboutNode?: boolean;
   /** Set if its clients cannot see `Ankylo-Role`. A standby then refuses their linearizable reads. */
   readonly hidesRole?: boolean;
-  /** Set if it changes everything that its parameters select, so that a body might be meant to select less. */
-  readonly isBulk?: boolean;
   /** Parameters allowed in the query. Left out, there are none; `any` ignores them, and any unread body. */
   readonly query?: Fields | "any";
   /** Headers with a meaning for this route only. */
@@ -54,7 +52,7 @@ export interface RouteDescription {
   readonly parameters?: Readonly<Record<string, string>>;
   /** Headers of a successful response, besides the common ones. */
   readonly responseHeaders?: readonly ResponseHeader[];
-  /** Body of the request. `bytes` are taken as they are. Left out, `unread_body.ts` examines one that is sent. */
+  /** Body of the request. `bytes` are taken as they are. Left out, a write refuses one (`unread_body.ts`). */
   readonly body?: JsonSchema | "bytes";
   /** The media types that a body of `bytes` must have, with their schemas. The example is of the first. */
   readonly bodyTypes?: Readonly<Record<string, JsonSchema>>;

@@ -14,7 +14,6 @@ import {
 import { pastName } from "../../archive/archive_tasks.ts";
 import type { NodeView } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
-import { orderSizeBytesMax } from "../../wire/limits.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
 import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
@@ -158,11 +157,11 @@ export function standbyRoutes(jobs: Jobs) {
       ...jobResponse,
       problems: ["refused", "no_leader"],
       async handle(exchange) {
-        const options = readFields(promotionFields, await readPromotionBody(exchange));
+        const { value } = await exchange.readMessage({ isOptional: true });
+        const options = readFields(promotionFields, value);
         return await startPromotion(exchange, jobs, options);
       },
     }),
-    // Releases before 0.3.0 ignore the body of the route above, so a target or a dry run must never go there.
     route({
       method: "POST",
       path: "/v1/admin/standby/promote/to",
@@ -248,16 +247,6 @@ async function answerStandby(
   const view = await standbyOf(exchange).view({ deadlineMs: exchange.deadlineMs });
   if (view === undefined) throw new RequestError("not_found", "The cluster is not a standby");
   return exchange.answerObject(standbyObject(view));
-}
-
-/** Releases before 0.3.0 ignore the body, so one without options is valid in any media type, as from `curl -d {}`. */
-async function readPromotionBody(exchange: MainExchange): Promise<unknown> {
-  const bytes = await exchange.resources.readBody({
-    sizeBytesMax: orderSizeBytesMax,
-    code: "request_too_large",
-  });
-  const isEmpty = /^(\{\s*\}|null)?$/.test(new TextDecoder().decode(bytes).trim());
-  return isEmpty ? {} : exchange.messageOf(bytes).value;
 }
 
 async function startPromotion(

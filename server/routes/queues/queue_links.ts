@@ -26,7 +26,6 @@ export const adoptRoute = route({
   method: "POST",
   path: "/v1/queues/{queue}/adopt",
   operation: "adoptItems",
-  isBulk: true,
   traits: traits.dataWrite,
   workload: "batch",
   access: "token",

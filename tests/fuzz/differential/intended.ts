@@ -98,6 +98,11 @@ export const intendedDifferences: readonly Intended[] = [
     hides: /\.warnings\.(json_as_text|append_breaks_json|merge_\w+|window_ignored|unknown_field)$/,
   },
   {
+    reason: "0.7.0 refuses every body that a write does not read",
+    setups: /previous/,
+    omits: ({ inputs = [] }) => inputs.includes("undeclared body"),
+  },
+  {
     reason: "Messages may be reworded; programs rely on codes and fields",
     setups: /previous/,
     hides: /\.detail$/,

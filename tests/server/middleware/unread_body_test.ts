@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { once } from "node:events";
 import { request } from "node:http";
 import { connect } from "node:http2";
@@ -17,7 +17,8 @@ import { Forwarding } from "../forwarding/forwarding_fixture.ts";
 type Send = (path: string, init: RequestInit) => Response | Promise<Response>;
 
 const json = { "content-type": "application/json" };
-const stale = "00000000000000010000";
+const packed = { "content-type": "application/msgpack" };
+const refusal = /this route takes none/;
 
 function bodilessRoutes(): Route[] {
   const routes = harness().server.routes.filter(({ body, query }) => !body && query !== "any");
@@ -32,7 +33,7 @@ async function warningsOf(pending: Response | Promise<Response>): Promise<string
 }
 
 async function checkEveryRoute(send: Send): Promise<void> {
-  for (const { method, path, operation, traits } of bodilessRoutes()) {
+  for (const { method, path, operation } of bodilessRoutes()) {
     const url = examples[operation]?.url ?? path;
     // The unknown parameter keeps the handler from running.
     const inert = `${url.split("?")[0]}?unknown`;
@@ -42,20 +43,37 @@ async function checkEveryRoute(send: Send): Promise<void> {
         headers: { ...json, "content-length": `${body.length}` },
         body: method === "GET" ? null : body,
       });
-    deepEqual(await warningsOf(sendBody(inert, '{"note":"x"}')), ["body_ignored"], operation);
     for (const body of ["", "{}", "null"]) {
-      deepEqual(await warningsOf(sendBody(inert, body)), [], operation);
+      const response = await sendBody(inert, body);
+      equal(response.headers.has("ankylo-warning"), false, operation);
+      doesNotMatch(await response.text(), refusal, operation);
     }
-    if (method === "GET" || traits.retry === "always") continue;
-    for (const [field, value] of [["where", ["a=1"]], ["ifMatch", stale], ["preview", true]]) {
-      const response = await sendBody(url, JSON.stringify({ [`${field}`]: value }));
-      equal((await problem(response, 400, "invalid_request")).field, field, operation);
+    if (method === "GET") {
+      deepEqual(await warningsOf(sendBody(inert, '{"note":"x"}')), ["body_ignored"], operation);
+    } else {
+      await checkRefused(await sendBody(url, '{"note":"x"}'));
     }
   }
 }
 
-Deno.test("every route without a body refuses one that restricts it, and warns of others", async () => {
+async function checkRefused(response: Response): Promise<void> {
+  match(`${(await problem(response, 400, "invalid_request")).detail}`, refusal);
+}
+
+Deno.test("every write without a body refuses one, and every read warns of it", async () => {
   await checkEveryRoute(harness().app.request);
+});
+
+Deno.test("every write with a JSON body refuses a field that it does not read", async () => {
+  const h = harness();
+  for (const { method, operation, body } of h.server.routes) {
+    // A node without a root token refuses to create one, whatever the body is.
+    if (body === undefined || body === "bytes" || operation === "createToken") continue;
+    const { url, body: example } = examples[operation];
+    const init = { body: JSON.stringify({ ...Object(example), olderThanDays: 30 }), headers: json };
+    const found = await problem(await h.send(method, url, init), 400, "invalid_request");
+    match(`${found.detail}`, /olderThanDays/, operation);
+  }
 });
 
 for (const holdsData of [false, true]) {
@@ -67,58 +85,38 @@ for (const holdsData of [false, true]) {
   });
 }
 
-Deno.test("a restriction is recognized in every format", async () => {
+Deno.test("a delete with a body of any format deletes nothing", async () => {
   const h = harness();
   await put(h, "s/1", "x");
   const form = new FormData();
   form.set("where", "user=1");
   const bodies: RequestInit[] = [
-    ...[
-      '{"keys":["s/2"]}',
-      '{"keys":[]}',
-      '["s/2"]',
-      '{"limit":1}',
-      '{"prefix":"s/2"}',
-      '{"Dry-Run":1}',
-      '{"params":{"end":"s/0"}}',
-      '\ufeff{"where":"user=1"}',
-      "{where: ['user=1']}",
-      JSON.stringify('{"where":["user=1"]}'),
-      "a=1&where=user%3D1",
-      "dry_run",
-      form,
-    ].map((body) => ({ body })),
-    { body: JSON.stringify({ note: "x".repeat(70_000), where: ["user=1"] }), headers: json },
-    {
-      body: new Uint8Array(packMessage({ where: ["user=1"] })),
-      headers: { "content-type": "application/msgpack" },
-    },
+    ...['{"olderThanDays":30}', "[]", "0", '""', "{}{}", "null,", "a=1", form]
+      .map((body) => ({ body })),
+    { body: `{${" ".repeat(70_000)}"a":1}`, headers: json },
+    { body: new Uint8Array(packMessage({ a: 1 })), headers: packed },
+    { body: new Uint8Array(packMessage([])), headers: packed },
   ];
   for (const init of bodies) {
-    await problem(await h.send("DELETE", "/v1/kv?prefix=s/", init), 400, "invalid_request");
+    for (const path of ["/v1/kv?prefix=s/", "/v1/kv/s/1"]) {
+      await checkRefused(await h.send("DELETE", path, init));
+    }
   }
-  const body = JSON.stringify({ versionstamp: stale });
-  await problem(await h.send("DELETE", "/v1/kv/s/1", { body }), 400, "invalid_request");
   equal(await (await h.send("GET", "/v1/kv/s/1")).text(), "x");
   const purge = await h.post("/v1/queues/mail/purge", { state: "waiting" });
-  match(`${(await problem(purge, 400, "invalid_request")).detail}`, /state in the query string/);
+  match(`${(await problem(purge, 400, "invalid_request")).detail}`, /query string \(state,/);
 });
 
-Deno.test("a body that restricts nothing keeps working", async () => {
+Deno.test("a delete accepts a body without content", async () => {
   const h = harness();
-  for (
-    const [method, path, body] of [
-      ["DELETE", "/v1/kv?prefix=s/", { reason: "cleanup", dryRun: false, where: [] }],
-      ["DELETE", "/v1/kv?prefix=s%2F&limit=5", { prefix: "s/", limit: 5 }],
-      ["DELETE", "/v1/kv/s/1", { id: 1, state: "open", version: 3, text: "x".repeat(70_000) }],
-      ["POST", "/v1/queue/mail/take", { for: "10m", limit: 5 }],
-    ] as const
-  ) {
+  const bodies: RequestInit[] = [
+    ...["", "{ }\r\n", " null\n"].map((body) => ({ body })),
+    ...[{}, null].map((value) => ({ body: new Uint8Array(packMessage(value)), headers: packed })),
+  ];
+  for (const init of bodies) {
     await put(h, "s/1", "x");
-    const response = await h.send(method, path, { body: JSON.stringify(body), headers: json });
-    ok(response.ok, path);
-    deepEqual(await warningsOf(response), ["body_ignored"]);
-    equal((await h.send("HEAD", "/v1/kv/s/1")).status, method === "DELETE" ? 404 : 200);
+    deepEqual(await warningsOf(h.send("DELETE", "/v1/kv/s/1", init)), []);
+    equal((await h.send("HEAD", "/v1/kv/s/1")).status, 404);
   }
 });
 
@@ -142,8 +140,9 @@ Deno.test("a listener notices the body of a GET, and one without a length", asyn
     }
     const session = connect(url);
     try {
-      for (const [sent, status] of [[body, 400], ["", 200]] as const) {
-        const stream = session.request({ ":method": "DELETE", ":path": path }, {
+      const { host } = new URL(url);
+      for (const [sent, status, more] of [[body, 400], [body, 400, { host }], ["", 200]] as const) {
+        const stream = session.request({ ":method": "DELETE", ":path": path, ...more }, {
           endStream: false,
         });
         stream.end(sent);
@@ -156,18 +155,4 @@ Deno.test("a listener notices the body of a GET, and one without a length", asyn
       await once(session, "close");
     }
   });
-});
-
-Deno.test("a delete accepts the fetched entry as its body", async () => {
-  const h = harness();
-  for (const type of ["application/json", "text/plain", "application/octet-stream"]) {
-    await h.send("PUT", "/v1/kv/s/1", { body: "null", headers: { "content-type": type } });
-    const { entries: [entry] } = await (await h.send("GET", "/v1/kv?prefix=s/")).json();
-    const remove = (body: object): Promise<Response> =>
-      h.send("DELETE", "/v1/kv/s/1", { body: JSON.stringify(body), headers: json });
-    await problem(await remove({ key: entry.key, versionstamp: stale }), 400, "invalid_request");
-    await problem(await remove({ ...entry, ifMatch: stale }), 400, "invalid_request");
-    deepEqual(await warningsOf(remove(entry)), ["body_ignored"], type);
-    equal((await h.send("HEAD", "/v1/kv/s/1")).status, 404);
-  }
 });

@@ -136,11 +136,3 @@ Deno.test("promoteStandby takes no target and no dry run, which an older server 
   await problem(await h.post(`${path}/promote/check`, {}), 409, "refused");
   deepEqual(asked, [[undefined, true], ["latest", undefined]]);
 });
-
-Deno.test("promoteStandby takes a body without options in any media type, as earlier releases did", async () => {
-  const h = withStandby({});
-  const headers = { "content-type": "application/x-www-form-urlencoded" };
-  const send = (body: string) => h.send("POST", `${path}/promote`, { headers, body });
-  for (const body of ["{}", " { }\n", "null"]) equal((await send(body)).status, 202);
-  await problem(await send('{"dryRun":true}'), 415, "unsupported_media_type");
-});
