@@ -40,7 +40,11 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/shard/conflicts"],
   ["sharding/shard/legacy"],
   ["sharding/shard/indexes"],
-  ["sharding/shard/commands"],
+  [
+    "sharding/shard/commands",
+    "sharding/shard/legacy/arithmetic.ts",
+    "sharding/shard/legacy/value_checks.ts",
+  ],
   ["sharding/shard/statistics"],
   ["sharding/shard/api"],
   ["sharding/shard/replica"],

@@ -15,10 +15,10 @@ export const branchingPaths: readonly string[] = [
   "sharding/shard/commands/mutation.ts",
   "sharding/shard/commands/edit.ts",
   "sharding/shard/commands/transaction.ts",
-  // Batch operations as commands, the cost of a JSON Patch, and the rounding check of older clusters.
+  "sharding/shard/legacy/arithmetic.ts",
+  // Batch operations as commands, and the cost of a JSON Patch.
   "sharding/shard/writes/batch.ts",
   "sharding/shard/writes/batch_weights.ts",
-  "sharding/shard/writes/current_rules.ts",
   // The HTTP parser.
   "server/routes/keys/mutations.ts",
 ];
@@ -45,7 +45,7 @@ const branches = new RegExp(
 /** Other objects have these fields too, so they count only in a file that handles mutations. */
 const likelyBranches = new RegExp(
   [
-    String.raw`"(?:value|field|action|ttlMicros|isExact|isDerived)" in \w`,
+    String.raw`"(?:value|field|action|ttlMicros|usesDoubles|isUnderived)" in \w`,
     String.raw`\.(?:includes|has)\(${opName}\)`,
     String.raw`\bop\.(?:startsWith|endsWith)\(`,
     String.raw`\bop in \w`,

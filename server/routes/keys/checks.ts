@@ -152,7 +152,7 @@ function readKeyCheck(fields: ValuesOf<typeof checkFields>, path: string): Check
   }
   checkConditions(where, field);
   const key = readKey(fields, path);
-  return orAbsent ? { key, where, orAbsent, isStrict: true } : { key, where };
+  return orAbsent ? { key, where, orAbsent } : { key, where };
 }
 
 function checkConditions(where: readonly string[], field: string): void {

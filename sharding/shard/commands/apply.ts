@@ -101,10 +101,6 @@ export class Applier {
     this.#commit.isShared = isShared;
   }
 
-  get hasExactArithmetic(): boolean {
-    return this.#commit.hasExactArithmetic;
-  }
-
   /** Counts since the start. */
   get counts(): Readonly<ApplyCounts> {
     return this.#counts;

@@ -15,6 +15,7 @@ import {
   expiryOf,
   leaseOf,
   type NewValue,
+  valueContentType,
 } from "../model/value.ts";
 import { endsLease, type LeaseMutation } from "./lease_mutation.ts";
 import type { Arithmetic, KvArithmetic, Mutation, MutationOp, Patch } from "./mutation_types.ts";
@@ -60,8 +61,6 @@ type Inheritance =
 interface LinkRule<Op extends MutationOp> {
   /** Returns how the new value follows from the old one; undefined if it replaces the old one. */
   readonly intentOf: (mutation: Mutation<Uint8Array> & { readonly op: Op }) => Intent | undefined;
-  /** For mutations older than derived writes: whether the proposer may set `isDerived`, which overrides the intent. */
-  readonly isDerivable?: (mutation: Mutation & { readonly op: Op }) => boolean;
   /** Set for an increment that conflicts with concurrent ones instead of being summed. Clients get a warning. */
   readonly isUnsummedIncrement?: true;
 }
@@ -89,10 +88,10 @@ const addsOperand = {
 /** Of the numbers of Deno KV, only unsigned 64-bit integers are summed. */
 const addsU64 = {
   intentOf({ value }: KvArithmetic<Uint8Array>): Intent | undefined {
+    if (valueContentType(value, 0, value.length) !== contentTypeU64) return derivedIntent;
     const delta = countOf(value);
-    return typeof delta === "bigint" ? { kind: "sum", delta } : undefined;
+    return delta === undefined ? undefined : { kind: "sum", delta };
   },
-  isDerivable: ({ value }: KvArithmetic<NewValue>): boolean => value.contentType !== contentTypeU64,
 };
 
 const plainSet = {
@@ -167,7 +166,7 @@ const mutationTraits: { readonly [Op in MutationOp]: MutationTraits<Op> } = {
     lease: "attach",
     runsOnFullDisk: never,
     runsOverQuota: false,
-    link: { ...replaces, isDerivable: always },
+    link: derives,
   },
   add: arithmetic,
   min: { ...arithmetic, link: takesMin },

@@ -28,8 +28,8 @@ export type Mutation<Value = NewValue> =
 export type MutationOp = Mutation["op"];
 
 interface Derivable {
-  /** Makes `append` or `kv_sum` a derived write of a linked key. The proposer sets it (`withDerivedWrites`). */
-  readonly isDerived?: true;
+  /** Set by the decoder for an `append` or a `kv_sum` that was logged before such writes were derived ones across links. */
+  readonly isUnderived?: true;
 }
 
 /** Changes a JSON number. */
@@ -39,8 +39,8 @@ export interface Arithmetic {
   readonly operand: number;
   /** The operand as it was written, if `operand` prints differently. */
   readonly digits?: string;
-  /** Calculates in decimal instead of with doubles. The proposer sets it (`withExactNumbers`). */
-  readonly isExact?: boolean;
+  /** Set by the decoder for an entry from before arithmetic was decimal (`legacy/arithmetic.ts`). */
+  readonly usesDoubles?: true;
   readonly ttlMicros?: number;
   /** TTL of a new value only. It excludes `ttlMicros`. */
   readonly windowMicros?: number;

@@ -210,7 +210,6 @@ export const prepareRound: CommandKind<PrepareRound, PrepareRound<LoggedPart>> =
       held.push(request === undefined ? keys : [...keys, requestLock(request)]);
       if (commit.meter.isDue()) yield;
     }
-    commit.hasExactArithmetic ||= trial.hasExactArithmetic;
     if (!locks.hasRoom(held.reduce((count, keys) => count + keys.length, 0))) return blocked;
     const requestId = roundIdOf(round);
     for (const [at, { index, writer, part }] of members.entries()) {

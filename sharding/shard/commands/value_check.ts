@@ -1,13 +1,13 @@
 /**
  * Evaluates the conditions of a check on one value, with the filter that queries use.
  *
- * To a query, a value that is not a document has no fields, so `state!=paid` matches it. A check of peer protocol 15
- * does the same. A strict check fails instead, except that it reads a plain number `n` as `{"value":n}`.
+ * To a query, a value that is not a document has no fields, so `state!=paid` matches it. A check fails instead,
+ * except that it reads a plain number `n` as `{"value":n}`.
  * Conditions on `.` alone can read any value that has that path (`whole_value.ts`).
  *
  * @module
  */
-import { latin1Bytes, latin1Decode, type Steps } from "../../../storage/env/mod.ts";
+import { ignoring, latin1Bytes, latin1Decode, type Steps } from "../../../storage/env/mod.ts";
 import {
   type Document,
   type DocumentForm,
@@ -18,7 +18,7 @@ import {
 } from "../documents/fields.ts";
 import { Filter } from "../documents/filter.ts";
 import { type FieldCondition, parseCondition, QuerySyntaxError } from "../documents/language.ts";
-import { withoutPositions } from "../documents/positions.ts";
+import { hasPosition } from "../documents/positions.ts";
 import { plainValueOf } from "../documents/whole_value.ts";
 import { valueBodyStart, valueContentType } from "../model/value.ts";
 import { isNumber, scanJson } from "../patches/json_scan.ts";
@@ -30,24 +30,39 @@ const ofValuePattern = /^!?(?:value|"value")(?:$|[=<>:!^])/;
 const ofWholePattern = /^!?\./;
 const ofKeyPattern = /^!?\//;
 
+/** The rules that a check names in the log. It names only those on which its result can depend. */
+export interface CheckRules {
+  /** It fails for a value that its conditions cannot read, and reads a plain number as the field `value`. */
+  readonly isStrict: boolean;
+  /** The numbers in its paths select array elements. */
+  readonly hasPositions: boolean;
+}
+
+/** The bytes and the type of a value. */
+interface Content {
+  readonly bytes: Uint8Array;
+  readonly contentType: string;
+}
+
+interface Compiled extends CheckRules {
+  readonly filter: Filter;
+}
+
+const noRules: CheckRules = { isStrict: false, hasPositions: false };
+
 /** Applications repeat few conditions, and each is needed by the route, the proposer and the replica. */
-const filters = new Map<string, Filter>();
+const cache = new Map<string, Compiled>();
 
 /** Returns the filter for some conditions. @param where UTF-8, one character a byte. @throws {QuerySyntaxError} */
-export function filterOf(where: readonly string[], hasPositions = false): Filter {
-  let name = hasPositions ? "#" : "";
-  for (const condition of where) name += `${condition.length}:${condition}`;
-  let filter = filters.get(name);
-  if (filter === undefined) {
-    filter = new Filter(
-      conditionsOf(where).map((one) =>
-        hasPositions ? one : { ...one, field: withoutPositions(one.field) }
-      ),
-    );
-    if (filters.size >= cachedCountMax) filters.clear();
-    filters.set(name, filter);
-  }
-  return filter;
+export function filterOf(where: readonly string[]): Filter {
+  return compiled(where).filter;
+}
+
+/** Returns the rules that the log names for a new check. On disk: never change. */
+export function currentRulesOf(where: readonly string[], orAbsent = false): CheckRules {
+  // `checkRefusal` reports invalid syntax.
+  const { isStrict, hasPositions } = ignoring(QuerySyntaxError, () => compiled(where)) ?? noRules;
+  return { isStrict: isStrict || orAbsent, hasPositions };
 }
 
 /** Parses the conditions of a check. @throws {QuerySyntaxError} */
@@ -59,27 +74,15 @@ export function conditionsOf(where: readonly string[]): FieldCondition[] {
   });
 }
 
-/** Returns whether conditions on fields would all hold for a value that has no fields, as `state!=paid` does. */
-export function holdsWithoutFields(where: readonly string[]): boolean {
-  const filter = filterOf(where);
-  return filter.needsValue && filter.takesValue(undefined);
-}
-
-/** Returns whether conditions can test a plain number: they name the field `value`, and no other. */
-export function canTestNumber(where: readonly string[]): boolean {
-  return where.some((one) => ofValuePattern.test(one)) &&
-    where.every((one) => ofValuePattern.test(one) || namesNoField(one));
-}
-
 /** Returns whether a condition has the path `.`. */
 export function testsWholeValue(where: readonly string[]): boolean {
   return where.some((one) => ofWholePattern.test(one));
 }
 
-/** Returns the document that a strict check sees in a stored value; undefined if it cannot read the value. */
+/** Returns the document that a check sees in a stored value; undefined if it cannot read the value. */
 export function* checkedDocument(
   where: readonly string[],
-  { bytes, contentType }: { readonly bytes: Uint8Array; readonly contentType: string },
+  { bytes, contentType }: Content,
 ): Steps<Document | undefined> {
   const form = documentForm(contentType);
   const document = bytes.length <= smallSizeBytesMax
@@ -104,28 +107,56 @@ export function plainNumberOf(bytes: Uint8Array, form: DocumentForm): string | u
 
 /** Returns whether a key with this value meets the conditions of a check. */
 export function* meetsConditions(
-  { key, where, isStrict, hasPositions }: {
-    readonly key: string;
-    readonly where: readonly string[];
-    readonly isStrict?: boolean;
-    readonly hasPositions?: boolean;
-  },
+  { key, where }: { readonly key: string; readonly where: readonly string[] },
   envelope: Uint8Array,
 ): Steps<boolean> {
-  const filter = filterOf(where, hasPositions);
+  const filter = filterOf(where);
   if (!filter.takesKey(key)) return false;
   if (!filter.needsValue) return true;
-  const bytes = envelope.subarray(valueBodyStart(envelope, 0, envelope.length));
-  const contentType = valueContentType(envelope, 0, envelope.length);
-  // Without conditions on `value` or `.`, only an object is read.
-  const document = yield* checkedDocument(isStrict || testsWholeValue(where) ? where : [], {
-    bytes,
-    contentType,
-  });
-  if (isStrict && document === undefined) return false;
-  return bytes.length <= smallSizeBytesMax
+  const value = contentOf(envelope);
+  const document = yield* checkedDocument(where, value);
+  return document !== undefined && (yield* takesDocument(filter, document, value.bytes.length));
+}
+
+/** Returns the value in an envelope. Its bytes are a view. */
+export function contentOf(envelope: Uint8Array): Content {
+  return {
+    bytes: envelope.subarray(valueBodyStart(envelope, 0, envelope.length)),
+    contentType: valueContentType(envelope, 0, envelope.length),
+  };
+}
+
+/** Applies a filter to the document of a value, in steps if that is large. */
+export function* takesDocument(
+  filter: Filter,
+  document: Document | undefined,
+  sizeBytes: number,
+): Steps<boolean> {
+  return sizeBytes <= smallSizeBytesMax
     ? filter.takesValue(document)
     : yield* filter.takesValueInSteps(document);
+}
+
+function compiled(where: readonly string[]): Compiled {
+  let name = "";
+  for (const condition of where) name += `${condition.length}:${condition}`;
+  let found = cache.get(name);
+  if (found === undefined) {
+    const conditions = conditionsOf(where);
+    const filter = new Filter(conditions);
+    const holdsWithoutFields = filter.needsValue && filter.takesValue(undefined);
+    const hasPositions = conditions.some(({ field }) => hasPosition(field));
+    found = { filter, isStrict: holdsWithoutFields || canTestNumber(where), hasPositions };
+    if (cache.size >= cachedCountMax) cache.clear();
+    cache.set(name, found);
+  }
+  return found;
+}
+
+/** Returns whether conditions can test a plain number: they name the field `value`, and no other. */
+function canTestNumber(where: readonly string[]): boolean {
+  return where.some((one) => ofValuePattern.test(one)) &&
+    where.every((one) => ofValuePattern.test(one) || namesNoField(one));
 }
 
 function namesNoField(condition: string): boolean {

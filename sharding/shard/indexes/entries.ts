@@ -33,7 +33,7 @@ import {
   valuesOf,
 } from "../documents/fields.ts";
 import { fieldIdentity, parseIndexFields } from "../documents/language.ts";
-import { hasPosition, withoutPositions } from "../documents/positions.ts";
+import { withoutPositions } from "../documents/positions.ts";
 import { expiryFlag, valueBodyStart, valueContentType } from "../model/value.ts";
 import { queriedValueOf } from "../documents/whole_value.ts";
 
@@ -80,14 +80,6 @@ const lasting = [Uint8Array.of(0), Uint8Array.of(severalFlag), Uint8Array.of(col
 /** Returns the fields of an index. */
 export function fieldsOf(index: DeclaredIndex): readonly FieldPath[] {
   return layoutOf(index).fields;
-}
-
-/** Returns whether an index would differ with array paths. @throws {QuerySyntaxError} */
-export function dependsOnArrayPaths(index: Pick<DeclaredIndex, "fields" | "isUnique">): boolean {
-  const fields = parseIndexFields(index.fields);
-  const firstNames = fields.flatMap((field) => typeof field === "number" ? [] : [field[0]]);
-  return fields.some(hasPosition) ||
-    (index.isUnique && new Set(firstNames).size < firstNames.length);
 }
 
 /** Returns the `fieldIdentity` of each field of an index. */

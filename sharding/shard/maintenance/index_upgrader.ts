@@ -18,9 +18,9 @@ import type { Catalog, DeclaredIndex } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { queriedValueOf } from "../documents/whole_value.ts";
 import { claimsIn, isOversized } from "../indexes/claims.ts";
-import { dependsOnArrayPaths } from "../indexes/entries.ts";
 import {
   type Declaration,
+  dependsOnArrayPaths,
   isBeingBuilt,
   successorOf,
   visibleIndexes,

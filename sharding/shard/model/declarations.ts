@@ -50,11 +50,25 @@ import {
 import { decodeTreePrefix, treeKeyOf, userKeyOf } from "./key_codec.ts";
 import { decodeTerm, encodeTerm, type RetentionTerm } from "./retention_rules.ts";
 
+/** The rules by which an index reads values (`DeclaredIndex`). */
+interface IndexRules {
+  readonly isExact: boolean;
+  /** Requires `isExact`. */
+  readonly hasArrayPaths: boolean;
+}
+
 interface IndexDefinition {
   readonly fields: string;
   readonly isUnique: boolean;
-  readonly isExact?: boolean;
-  /** Requires `isExact`. */
+}
+
+/** A new index has the current rules. The decoder sets those in which an older declaration differs. */
+type NewIndex = IndexDefinition & Partial<IndexRules>;
+
+/** A step of an index upgrade, which leads to exact numbers or, from there, to array paths. */
+interface UpgradeStep {
+  readonly fields: string;
+  readonly indexVersion: number;
   readonly hasArrayPaths?: boolean;
 }
 
@@ -63,7 +77,7 @@ export type Declaration =
   & { readonly prefix: string }
   & (
     /** The fields are a text of `indexFieldsText`. */
-    | { readonly action: "create_index" } & IndexDefinition
+    | { readonly action: "create_index" } & NewIndex
     | { readonly action: "drop_index"; readonly fields: string }
     | { readonly action: "set_partitions" } & Omit<Partitioning, "prefix">
     | { readonly action: "unset_partitions" }
@@ -80,15 +94,13 @@ export type Declaration =
     /** Sets or removes a retention rule. Rules are kept beside the catalog, and are not journaled. */
     | { readonly action: "set_retention"; readonly rule: RetentionTerm | undefined }
     /** Drops an index in the shards that have it, and creates it in all. It is journaled as these two. */
-    | { readonly action: "rebuild_index" } & IndexDefinition
+    | { readonly action: "rebuild_index" } & NewIndex
     /** Applies an earlier drop, at its original version, in the shards that have missed it. */
     | { readonly action: "replay_drop"; readonly droppedAt: number }
     /** Adds a successor with the next newer rules to an index, replacing a failed one (`maintenance/index_upgrader.ts`). */
-    | { readonly action: "upgrade_index"; readonly indexVersion: number }
-      & Omit<IndexDefinition, "isExact">
+    | { readonly action: "upgrade_index" } & UpgradeStep & IndexDefinition
     /** Drops the index whose successor has a version. */
-    | { readonly action: "retire_index"; readonly indexVersion: number }
-      & Pick<IndexDefinition, "fields" | "hasArrayPaths">
+    | { readonly action: "retire_index" } & UpgradeStep
   );
 
 /** Most indexes, and most partitioned prefixes. */
@@ -101,6 +113,11 @@ export const dropCountMax = 4_096;
 export function countDrops(drops: readonly Drop[]): number {
   return drops.reduce((count, { prefix }) => count + Math.ceil(prefix.length / 64), 0);
 }
+
+// They split a text of `indexFieldsText`, in which each name has one spelling.
+const pathPattern = /(?:"(?:[^"\\]|\\.)*"|[^",])+/gs;
+const namePattern = /"(?:[^"\\]|\\.)*"|[^".]+/gs;
+const positionPattern = /^(?:0|[1-9]\d{0,8})$/;
 
 const actions = [
   "create_index",
@@ -117,27 +134,35 @@ const actions = [
   "retire_index",
 ] as const;
 
+/** Returns whether an index over some fields has other entries with array paths. On disk: never change. */
+export function dependsOnArrayPaths({ fields, isUnique }: IndexDefinition): boolean {
+  const paths = (fields.match(pathPattern) ?? []).filter((path) => !path.startsWith("/"))
+    .map((path): string[] => path.match(namePattern) ?? []);
+  return paths.some((names) => names.slice(1).some((name) => positionPattern.test(name))) ||
+    (isUnique && new Set(paths.map(([first]) => first)).size < paths.length);
+}
+
 /** Returns whether a declaration concerns an exact index, or links that accept exact writes. */
-export function isExactDeclaration(declaration: Declaration): boolean {
+function isExactDeclaration(declaration: Declaration): boolean {
   // Quotes inside JSON strings are escaped, so only the field matches.
   if (declaration.action === "set_links") return /[{,]"isExact":/.test(declaration.settings);
   return declaration.action === "upgrade_index" || declaration.action === "retire_index" ||
-    ("isExact" in declaration && declaration.isExact === true);
+    (createsIndex(declaration) && rulesOf(declaration).isExact);
 }
 
 /** Returns whether a declaration concerns an index with array paths. */
 export function declaresArrayPaths(declaration: Declaration): boolean {
+  if (createsIndex(declaration)) return rulesOf(declaration).hasArrayPaths;
   return "hasArrayPaths" in declaration && declaration.hasArrayPaths === true;
 }
 
 /** Returns whether a declaration creates a unique index with several fields. */
-export function declaresCompoundUnique(declaration: Declaration): boolean {
-  return (declaration.action === "create_index" || declaration.action === "rebuild_index") &&
-    isCompoundUnique(declaration);
+function declaresCompoundUnique(declaration: Declaration): boolean {
+  return createsIndex(declaration) && isCompoundUnique(declaration);
 }
 
 /** Returns whether a declaration concerns an index with the path `.`. */
-export function declaresWholeValue(declaration: Declaration): boolean {
+function declaresWholeValue(declaration: Declaration): boolean {
   return "fields" in declaration && namesWholeValue(declaration);
 }
 
@@ -151,9 +176,7 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
   );
   out.latin1Prefixed(treeKeyOf(declaration.prefix));
   if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
-  if (declaration.action === "create_index" || declaration.action === "rebuild_index") {
-    out.u8(declaration.isUnique ? 1 : 0);
-  }
+  if (createsIndex(declaration)) out.u8(declaration.isUnique ? 1 : 0);
   if (declaration.action === "upgrade_index") out.u8(declaration.isUnique ? 1 : 0);
   if (declaration.action === "upgrade_index" || declaration.action === "retire_index") {
     out.varint(declaration.indexVersion);
@@ -195,15 +218,18 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
   const prefix = userKeyOf(decodeTreePrefix(reader));
   switch (action) {
     case "create_index":
-    case "rebuild_index":
+    case "rebuild_index": {
+      const index = { fields: reader.latin1Prefixed(), isUnique: reader.u8() === 1 };
+      const isExact = (code & exactIndexFlag) !== 0;
+      const hasArrayPaths = paths !== false;
       return {
         action,
         prefix,
-        fields: reader.latin1Prefixed(),
-        isUnique: reader.u8() === 1,
-        ...(code & exactIndexFlag) !== 0 && { isExact: true },
-        ...paths,
+        ...index,
+        ...!isExact && { isExact },
+        ...hasArrayPaths !== rulesOf({ ...index, isExact }).hasArrayPaths && { hasArrayPaths },
       };
+    }
     case "upgrade_index":
       return {
         action,
@@ -426,6 +452,17 @@ export function joinedCatalog(all: readonly (Catalog | undefined)[]): Catalog | 
     partitionings: byPrefix(once(partitionings, ({ prefix }) => prefix)),
     drops,
   };
+}
+
+function createsIndex(
+  declaration: Declaration,
+): declaration is Extract<Declaration, { action: "create_index" | "rebuild_index" }> {
+  return declaration.action === "create_index" || declaration.action === "rebuild_index";
+}
+
+function rulesOf(index: NewIndex): IndexRules {
+  const { isExact = true, hasArrayPaths = isExact && dependsOnArrayPaths(index) } = index;
+  return { isExact, hasArrayPaths };
 }
 
 function joinedIndex(parts: readonly DeclaredIndex[], shardCount: number): DeclaredIndex {

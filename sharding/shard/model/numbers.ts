@@ -11,7 +11,7 @@ import {
   valueBodyStart,
   valueContentType,
 } from "./value.ts";
-import { calculate, decimalLengthMax } from "./decimal.ts";
+import { decimalLengthMax } from "./decimal.ts";
 
 /** Longer text is not parsed: no number needs as many digits. */
 const numberTextLengthMax = 1_024;
@@ -42,17 +42,6 @@ export type ExactNumber = number | string;
 /** Returns the representation of a JSON number. */
 export function exactNumberOf(text: string): ExactNumber {
   return String(Number(text)) === text ? Number(text) : text;
-}
-
-/** Returns whether an operation involves a number beyond 2^53, and doubles would give an inexact result. */
-export function wouldRound(op: "add" | "min" | "max", left: string, right: string): boolean {
-  const [first, second] = [Number(left), Number(right)];
-  const rounded = op === "add" ? first + second : Math[op](first, second);
-  if ([first, second, rounded].every((one) => Math.abs(one) <= Number.MAX_SAFE_INTEGER)) {
-    return false;
-  }
-  const exact = calculate(op, left, right);
-  return exact !== undefined && calculate("add", exact, String(-rounded)) !== "0";
 }
 
 /** Returns the envelope of a finite number. */

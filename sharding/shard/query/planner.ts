@@ -14,7 +14,7 @@
  * @module
  */
 import { type Catalog, endOfPrefix, mapReads, sumOfSizes } from "../../../storage/mod.ts";
-import { isWholeAt } from "../model/declarations.ts";
+import { dependsOnArrayPaths, isWholeAt } from "../model/declarations.ts";
 import {
   type KeyRange,
   type TreeRange,
@@ -28,7 +28,6 @@ import { Filter } from "../documents/filter.ts";
 import { valuesOf } from "../documents/fields.ts";
 import type { FieldCondition, Query } from "../documents/language.ts";
 import { withoutPositions } from "../documents/positions.ts";
-import { dependsOnArrayPaths } from "../indexes/entries.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
 import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
 import { mayHaveOdd, oddSpanOf } from "./path_cursor.ts";

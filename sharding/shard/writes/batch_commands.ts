@@ -17,7 +17,6 @@ import type { AppliedResult } from "../model/command_result.ts";
 import { toShardError } from "../model/failures.ts";
 import type { Offer } from "../replica/offer.ts";
 import type { BatchCommands } from "./batch_run.ts";
-import { withCurrentRules } from "./current_rules.ts";
 import type { RecordedResults } from "./recorded_results.ts";
 
 /** A command and its options. */
@@ -62,11 +61,10 @@ export class BatchSubmitter {
     return serving.refusal("write") === undefined && !(request && records.isForeign(request));
   }
 
-  #prepare(given: Write, index: number): BatchedOperation | undefined {
+  #prepare(write: Write, index: number): BatchedOperation | undefined {
     const { valueSizeBytesMax, writerOf } = this.#config;
-    const { options } = given;
-    if (options.refusalOf?.(given.command) !== undefined) return undefined;
-    const write = { command: withCurrentRules(given.command), options };
+    const { options } = write;
+    if (options.refusalOf?.(write.command) !== undefined) return undefined;
     const command = involvesLease(write.command) ? this.#attach(write) : write.command;
     if (command === undefined || !isBatchable(command)) return undefined;
     if (refusalOf(command, valueSizeBytesMax) !== undefined) return undefined;

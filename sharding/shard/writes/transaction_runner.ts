@@ -12,7 +12,6 @@ import {
   type Transaction,
 } from "../commands/transaction.ts";
 import { ShardError } from "../model/errors.ts";
-import { withCurrentRules } from "./current_rules.ts";
 import { runWithLargeReads } from "./large_reads.ts";
 import { RangeTransactions, type RangeTransactionsConfig } from "./range_transactions.ts";
 import type { CommandWriter, CommandWriterConfig } from "./writer.ts";
@@ -48,7 +47,7 @@ export class TransactionRunner {
       reader: target.reader,
       recoveredVersion: config.recoveredVersion,
       identify: config.identify,
-      read: (command, options) => this.#evaluate(command, options),
+      read: (command, options) => target.evaluate(command, options),
       write: (command, options) => target.writer.run(command, options),
     });
   }
@@ -98,13 +97,8 @@ export class TransactionRunner {
   #runOnce(command: Transaction, options: WriteOptions): Promise<CommandResult> {
     if (hasRanges(command.checks)) return this.#ranges.run(command, options);
     return bypassesLog(command, options)
-      ? this.#evaluate(command, options)
+      ? this.#target.evaluate(command, options)
       : this.#target.writer.run(command, options);
-  }
-
-  /** Evaluates checks with the semantics that they would have in the log. */
-  #evaluate(command: Transaction, options: EvaluationOptions): Promise<CommandResult> {
-    return this.#target.evaluate(withCurrentRules(command), options);
   }
 }
 

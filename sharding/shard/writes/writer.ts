@@ -44,7 +44,6 @@ import type { ReplicaView } from "../replica/replica_view.ts";
 import { runBatch } from "./batch.ts";
 import { BatchSubmitter, type Write } from "./batch_commands.ts";
 import { sharedRoleOf } from "./command_roles.ts";
-import { withCurrentRules } from "./current_rules.ts";
 import { RecordedResults, type RecordReader } from "./recorded_results.ts";
 
 /** Longest wait for all shards to apply a retention rule that has committed. */
@@ -121,7 +120,7 @@ export class CommandWriter {
     }
 
     // 2. Validate it, and submit it to the leader of its shard. If that finds corruption, repeat it after the repair.
-    const write = { command: withCurrentRules(command), options };
+    const write = { command, options };
     const needsLeases = leases !== undefined && (involvesLease(command) || isLinking(command));
     for (;;) {
       try {

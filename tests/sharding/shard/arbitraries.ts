@@ -100,11 +100,10 @@ export function command(key: fc.Arbitrary<string>): fc.Arbitrary<Command> {
     fc.record({ op: fc.constant("append" as const), key, value: livingValue }),
     fc.record({ ...arithmetic, ttlMicros }, { requiredKeys: ["op", "key", "operand"] }),
     fc.record({ ...arithmetic, windowMicros: ttlMicros }),
-    fc.record({ ...arithmetic, ttlMicros, isExact: fc.constant(true) }),
+    fc.record({ ...arithmetic, ttlMicros, usesDoubles: fc.constant(true as const) }),
     fc.record({
       ...arithmetic,
       windowMicros: ttlMicros,
-      isExact: fc.constant(true),
       digits: fc.constantFrom("9007199254740993", "-18446744073709551615", "0.10"),
     }).map((exact) => ({ ...exact, operand: Number(exact.digits) })),
     fc.record({ op: fc.constant("touch" as const), key, ttlMicros }),

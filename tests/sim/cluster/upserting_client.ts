@@ -59,7 +59,7 @@ export class UpsertingClient {
     const at = random.below(10);
     const isNegated = choice < 4;
     const where = [isNegated ? `at!=${at}` : `at<${at}`];
-    const result = await this.#transact(key, [{ key, where, isStrict: true, orAbsent: true }], [
+    const result = await this.#transact(key, [{ key, where, orAbsent: true }], [
       { op: "set", key, value: { ...json({ at }), ttlMicros: this.#drawTtl() } },
     ]);
     if (result?.outcome !== "committed") {
@@ -75,8 +75,8 @@ export class UpsertingClient {
   /** Decrements the counter if it is positive, or refills it if it is zero or absent. */
   async #count(): Promise<void> {
     const key = counterKey;
-    const positive: Check = { key, where: ["value>=1"], isStrict: true };
-    const empty: Check = { key, where: ["value=0"], isStrict: true, orAbsent: true };
+    const positive: Check = { key, where: ["value>=1"] };
+    const empty: Check = { key, where: ["value=0"], orAbsent: true };
     const choice = this.#stage.random.below(8);
     if (choice === 0) return await this.#remove(key);
     const operand = choice < 4 ? 2 : -1;

@@ -5,15 +5,12 @@
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { filterOf as clientFilterOf } from "../../../../client/documents/documents.ts";
-import { decodeCheck, encodeCheck } from "../../../../sharding/shard/commands/check.ts";
-import { meetsConditions } from "../../../../sharding/shard/commands/value_check.ts";
 import { documentOf, valuesOf } from "../../../../sharding/shard/documents/fields.ts";
 import { parseField, parseSelection } from "../../../../sharding/shard/documents/language.ts";
 import { withoutPositions } from "../../../../sharding/shard/documents/positions.ts";
 import { oversizedText, uniqueTexts } from "../../../../sharding/shard/indexes/unique_values.ts";
-import { encodeValue } from "../../../../sharding/shard/model/value.ts";
 import { selector } from "../../../../sharding/shard/query/selection.ts";
-import { ByteReader, ByteWriter, finishSteps } from "../../../../storage/env/mod.ts";
+import { finishSteps } from "../../../../storage/env/mod.ts";
 import { type Harness, harness } from "../../../support/server/harness.ts";
 import { ExactClient } from "../../../support/server/exact_client.ts";
 import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
@@ -151,19 +148,6 @@ Deno.test("a write warns if different elements can meet its conditions", async (
   }
   equal((await sell(client, ["box.name=S", "box.stock>=1"], "box.stock")).warning, null);
   equal((await sell(client, ["sizes.name=S", "sizes.name=M"], "box.stock")).warning, null);
-});
-
-Deno.test("a check keeps the meaning with which it entered the log", () => {
-  const envelope = new ByteWriter();
-  encodeValue(envelope, jsonValue(shirt));
-  const older = { key: "k", where: ["sizes.0.stock!=0"] };
-  const positional = { ...older, hasPositions: true as const };
-  for (const check of [older, positional, { ...positional, isStrict: true, orAbsent: true }]) {
-    const out = new ByteWriter();
-    encodeCheck(out, check);
-    deepEqual(decodeCheck(new ByteReader(out.view())), check);
-    equal(finishSteps(meetsConditions(check, envelope.view())), check === older);
-  }
 });
 
 Deno.test("a compound unique index pairs the fields of one element, at every level", () => {

@@ -245,7 +245,7 @@ function mutate(
     if (mutation.op === "min") result = Math.min(number, result);
     if (mutation.op === "max") result = Math.max(number, result);
   }
-  const text = mutation.isExact && !Number.isNaN(result)
+  const text = !mutation.usesDoubles && !Number.isNaN(result)
     ? exactResult(before ? mutation.op : "add", [
       before ? new TextDecoder().decode(before.bytes).trim() : "0",
       mutation.digits ?? String(mutation.operand),

@@ -40,7 +40,7 @@ const numbers = [
     op: "add",
     before: "0.1",
     operand: 0.2,
-    want: "application/json: 0.30000000000000004",
+    want: "application/json: 0.3",
   },
   { name: "takes the smaller", op: "min", before: "5", operand: 3, want: "application/json: 3" },
   { name: "keeps the smaller", op: "min", before: "2", operand: 3, want: "application/json: 2" },

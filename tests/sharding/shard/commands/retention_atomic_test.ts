@@ -1,6 +1,4 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { protocolSince } from "../../../../consensus/peers/protocol.ts";
-import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { fewOf } from "../../../support/share.ts";
 import type { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
 import { run } from "../../resharding/resharded_cluster.ts";
@@ -39,20 +37,4 @@ Deno.test("A node lists a change of a retention rule as soon as it has acknowled
     equal(result.outcome === "committed" && result.deletedCount, rule ? 0 : 1);
     equal(cluster.member().node.database.retention().rules.length, rule ? 1 : 0);
   }
-});
-
-Deno.test("A release that cannot read a declared retention rule may not join", async () => {
-  await using cluster = await placedCluster({ protocolVersion: 14 });
-  const { node: { peers }, scheduler, soon } = cluster.member("b");
-  const join = (protocolVersion: number) => {
-    const who = { name: "d", role: "data", zone: "", peerAddress: "d", apiUrl: "" };
-    const question = { ...who, nonce: "d".repeat(32), protocolVersion };
-    return scheduler.until(peers.ask("a", "join", packBody(question), soon));
-  };
-  await run(cluster, command);
-  await rejects(join(protocolSince.reconciliation - 1), {
-    code: "refused",
-    message: /upgrade it first/,
-  });
-  await join(protocolSince.reconciliation);
 });

@@ -342,11 +342,10 @@ Deno.test("Content types and numbers count towards the size of a member's result
   const shards = new Shards();
   const value = { bytes: new Uint8Array(0), contentType: "x".repeat(255) };
   const digits = `0.${"1".repeat(1_000)}`;
-  const exact = (key: string) => add(key, { isExact: true });
   shards.prepare({
     mutations: [
       { op: "set", key: "a-empty", value },
-      add("a-long", { operand: Number(digits), digits, isExact: true }),
+      add("a-long", { operand: Number(digits), digits }),
     ],
   });
   shards.commit(0);
@@ -356,7 +355,7 @@ Deno.test("Content types and numbers count towards the size of a member's result
     reads: Array(count).fill("a-empty"),
   });
   const adding = (count: number) => ({
-    mutations: [add("c"), ...Array(count).fill(exact("a-long"))],
+    mutations: [add("c"), ...Array(count).fill(add("a-long"))],
   });
   // The results of 256 such members would not fit into a settle, and the round would keep its locks.
   for (const member of [reading, adding]) {
