@@ -74,7 +74,7 @@ export class MemoryTransport implements Transport {
   /** Holds frames back while the node is paused. */
   whenRunning: (run: () => void) => void = (run) => run();
   readonly #hub: MemoryHub;
-  readonly #protocolVersion: number;
+  protocolVersionMax: number;
   #handler: TransportHandler | undefined;
   #identity: TransportIdentity = { nodeId: 0, clusterId: "" };
   #peers = new Map<NodeId, string>();
@@ -83,7 +83,7 @@ export class MemoryTransport implements Transport {
   constructor(hub: MemoryHub, address: string, protocolVersion: number) {
     this.#hub = hub;
     this.address = address;
-    this.#protocolVersion = protocolVersion;
+    this.protocolVersionMax = protocolVersion;
   }
 
   start(handler: TransportHandler): Promise<void> {
@@ -101,9 +101,13 @@ export class MemoryTransport implements Transport {
   protocolOf(target: NodeId): number {
     const peer = this.#peerOf(target);
     return Math.min(
-      this.#protocolVersion,
-      peer === undefined ? protocolVersionMin : peer.#protocolVersion,
+      this.protocolVersionMax,
+      peer === undefined ? protocolVersionMin : peer.protocolVersionMax,
     );
+  }
+
+  raiseProtocol(version: number): void {
+    this.protocolVersionMax = version;
   }
 
   setPeers(peers: readonly PeerAddress[]): void {

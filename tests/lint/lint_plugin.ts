@@ -8,7 +8,6 @@
  *  - `ankylo/floating-promise`: an asynchronous function of the same file is awaited, returned or
  *    handed on.
  *  - `ankylo/console`: `no-console` is not bypassed through `globalThis`, except in listed files.
- *  - `ankylo/protocol-gate`: only the peer transport compares protocol versions.
  *  - `ankylo/file-url-path`: the `pathname` of a file URL is percent-encoded, and so is no file path.
  *
  * What needs more than one file is in `source_rules.ts`.
@@ -202,20 +201,6 @@ const consoleUse: Deno.lint.Rule = {
   },
 };
 
-const protocolGate: Deno.lint.Rule = {
-  create(context) {
-    if (/^(consensus\/peers|tests)\//.test(relativePath(context.filename))) return {};
-    return {
-      ImportSpecifier(node) {
-        if (keyName(node.imported) !== "protocolSince") return;
-        const message = "Cannot compare protocol versions here: use peerSupports() or " +
-          "sharding/cluster/feature_gate.ts";
-        context.report({ node, message });
-      },
-    };
-  },
-};
-
 const fileUrlPath: Deno.lint.Rule = {
   create(context) {
     const fileUrlNames = new Set<string>();
@@ -296,7 +281,6 @@ const plugin: Deno.lint.Plugin = {
     "throw-error": throwError,
     "floating-promise": floatingPromise,
     "console": consoleUse,
-    "protocol-gate": protocolGate,
     "file-url-path": fileUrlPath,
   },
 };

@@ -50,12 +50,6 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
     want: ["ankylo/layers"],
   },
   {
-    name: "a protocol version compared outside the transport",
-    path: "sharding/router/router.ts",
-    source: 'import { protocolSince } from "../../consensus/mod.ts";\nprotocolSince.relay;',
-    want: ["ankylo/protocol-gate"],
-  },
-  {
     name: "the console reached through the global object",
     path: "client/mod.ts",
     source: 'globalThis.console.warn("a");',

@@ -6,6 +6,7 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const tests = ["tests/sim/cluster/upgrade_test.ts"];
+const versionTests = ["tests/sharding/cluster/cluster_version_test.ts"];
 
 export const upgradeBugs: readonly PlantedBug[] = [{
   name: "finalize: a delayed join of an older release is admitted",
@@ -15,10 +16,10 @@ export const upgradeBugs: readonly PlantedBug[] = [{
   tests,
 }, {
   name: "finalize: a joining node keeps its pin",
-  file: "sharding/cluster/bootstrap/founding.ts",
-  find: "if (grant.finalizedProtocol)",
-  replace: "if (false)",
-  tests,
+  file: "sharding/cluster/bootstrap/introduction.ts",
+  find: "...protocolField(grant.finalizedProtocol),",
+  replace: "",
+  tests: versionTests,
 }, {
   name: "finalize: a version outlives its connection",
   file: "consensus/peers/channel.ts",
@@ -32,9 +33,15 @@ export const upgradeBugs: readonly PlantedBug[] = [{
   replace: "protocol !== undefined",
   tests,
 }, {
-  name: "finalize: pinning again promises a downgrade",
-  file: "server/node/upgrade.ts",
-  find: "machine.state.offeredProtocol ?? 0",
-  replace: "0",
-  tests,
+  name: "version: a member that is down does not hold it",
+  file: "sharding/cluster/cluster_version.ts",
+  find: "channel.protocolOf(nodeId) : protocolVersionMin",
+  replace: "channel.protocolOf(nodeId) : channel.ownProtocol",
+  tests: versionTests,
+}, {
+  name: "version: the directory is not marked",
+  file: "sharding/cluster/version_mark.ts",
+  find: "await file.change({ protocol });",
+  replace: "",
+  tests: versionTests,
 }];

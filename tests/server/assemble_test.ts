@@ -150,10 +150,8 @@ Deno.test("assemble() lets nobody join a lone node that has tokens and no secret
 
 Deno.test("assemble() keeps a lone node to its --peer-protocol, as a cluster would", async () => {
   await withNode(async (run) => {
-    const refused = await run(["split", "1"]);
-    match(refused.stderr, /runs with an older --peer-protocol/);
-    equal(refused.exitCode, 1);
-  }, { peerProtocol: "9" });
+    match((await run(["upgrade"])).stdout, /ready\ndowngrade: possible/);
+  }, { peerProtocol: "19" });
 });
 
 const historyNames = [

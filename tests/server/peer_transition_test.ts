@@ -20,7 +20,6 @@ Deno.test({
       const common = {
         listen: "127.0.0.1:0",
         peerListen: "127.0.0.1:0",
-        peerProtocol: "16",
         accessTokenFile: file("tokens", "root"),
       };
       await using servers = new AsyncDisposableStack();
@@ -49,11 +48,7 @@ Deno.test({
       const { id } = await first("token");
       match(id, /^file-/);
       equal((await second("token")).id, id);
-      const warnings = [
-        "previous_cluster_secret_accepted",
-        "peer_tls_optional",
-        "token_ids_assumed",
-      ];
+      const warnings = ["previous_cluster_secret_accepted", "peer_tls_optional"];
       deepEqual(warnings.filter((event) => events.has(event)), warnings);
     }),
 });

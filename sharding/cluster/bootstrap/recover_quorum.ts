@@ -31,6 +31,7 @@ import {
   type Membership,
   type NodeId,
   NodeLog,
+  protocolVersionMax,
 } from "../../../consensus/mod.ts";
 import { ByteReader, type Disk, type Random } from "../../../storage/env/mod.ts";
 import {
@@ -202,6 +203,8 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   }
   await file.change({
     clusterId: newClusterId,
+    // The survivor may have missed the raising of the version, and yet hold entries that need it.
+    protocol: protocolVersionMax,
     // The new cluster grants no place to a founder of the old one.
     founders: founders.filter((founder) => founder.nodeId === nodeId),
     ...held.placed && {

@@ -203,21 +203,3 @@ Deno.test("PeerGreeter says where the other side has gone", async () => {
   b.close();
   await rejects(dialing, { name: "ConnectionEndedError" });
 });
-
-Deno.test("PeerGreeter with a UTF-16 secret file meets earlier releases, and members with a UTF-8 file", async () => {
-  const upgraded = { secret: "decoded", legacySecret: "raw", versionMax: 14 };
-  const others = [{ secret: "raw", versionMax: 13 }, { secret: "decoded", versionMax: 14 }, {
-    ...upgraded,
-    versionMax: 13,
-  }];
-  for (const other of others) {
-    for (const [dialer, listener] of [[upgraded, other], [other, upgraded]]) {
-      const [a, b] = pipe();
-      const [{ version }] = await Promise.all([
-        new PeerGreeter(dialer).dial(a, one, { purpose: "control" }).finally(() => a.close()),
-        new PeerGreeter(listener).welcome(b, two, { standingOf: () => "member" }),
-      ]);
-      equal(version, other.versionMax);
-    }
-  }
-});

@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { PeerCallError } from "../../../consensus/peers/calls.ts";
 import { bulkItemSizeBytes, itemKinds, readFrame } from "../../../consensus/peers/frames.ts";
 import { decodeMany } from "../../../consensus/peers/many.ts";
@@ -11,11 +10,11 @@ import { channelOver, MemoryHub } from "../memory_transport.ts";
 const textOf = (bytes: Uint8Array) => latin1Decode(bytes, 0, bytes.length);
 
 /** Node 1 calls node 2, which answers each text with itself. It never answers "wait", and refuses "no". */
-async function open(protocol: number = protocolSince.batchedCalls) {
+async function open() {
   const scheduler = new Scheduler();
   const clock = new SimClock(scheduler);
   const hub = new MemoryHub(clock, { delayMs: 1 });
-  const transports = [hub.transport("n1"), hub.transport("n2", protocol)];
+  const transports = [hub.transport("n1"), hub.transport("n2")];
   const [a, b] = transports.map((transport) => channelOver(transport, clock));
   for (const [place, channel] of [a, b].entries()) {
     await channel.start();
@@ -71,12 +70,6 @@ Deno.test("Gathered calls leave with the frame of their turn", async () => {
   await scheduler.until(Promise.all([call("a"), call("b")]));
   deepEqual(wire.slice(0, 2), ["ping", "runMany 2"]);
   equal(a.statistics().sentFrameCount, 1);
-});
-
-Deno.test("Gathered calls go one by one to a node of an older protocol", async () => {
-  const { all, wire } = await open(protocolSince.batchedCalls - 1);
-  deepEqual(await all(["a", "b"]), ["a", "b"]);
-  deepEqual(wire, ["call", "call", "answer", "answer"]);
 });
 
 Deno.test("Gathered calls of two kinds reach their own handlers", async () => {

@@ -82,44 +82,36 @@ function voteResponse(kind: "preVoteResponse" | "voteResponse"): fc.Arbitrary<Me
   return fc.record({ kind: fc.constant(kind), ...head, isGranted: fc.boolean() });
 }
 
-function encoded(message: Message, version: number): Uint8Array {
+function encoded(message: Message): Uint8Array {
   const out = new ByteWriter();
-  encodeMessage(out, message, version);
+  encodeMessage(out, message);
   return out.copy();
-}
-
-/** Returns a message as a node of version 3 decodes it. */
-function withoutNotes(message: Message): Message {
-  if (message.kind === "heartbeat") return { ...message, note: 0, noteIndex: 0 };
-  return message.kind === "heartbeatResponse" ? { ...message, note: 0 } : message;
 }
 
 for (const [kind, arbitrary] of Object.entries(messages)) {
   Deno.test(`readMessage() reads every ${kind} as it was written`, () => {
     fc.assert(fc.property(arbitrary, (message) => {
-      deepEqual(decodeMessage(encoded(message, 4), 4), { ...message });
-      deepEqual(decodeMessage(encoded(message, 3), 3), { ...withoutNotes(message) });
+      deepEqual(decodeMessage(encoded(message)), { ...message });
     }));
   });
 }
 
-Deno.test("a vote carries its handover note from protocol 16 on", () => {
+Deno.test("a vote carries its handover note, if it has one", () => {
   const vote = { kind: "voteResponse", from: 1, to: 2, term: 3, isGranted: true } as const;
   const noted = { ...vote, handoverNote: 1_790_000_000_000_000 };
-  deepEqual(decodeMessage(encoded(noted, 16), 16), noted);
-  deepEqual(decodeMessage(encoded(vote, 16), 16), vote);
-  deepEqual(encoded(noted, 15), encoded(vote, 15));
+  deepEqual(decodeMessage(encoded(noted)), noted);
+  deepEqual(decodeMessage(encoded(vote)), vote);
 });
 
 Deno.test("readMessage() of any other bytes throws, and nothing worse", () => {
   let refusedCount = 0;
   fc.assert(
     fc.property(anyMessage, fc.infiniteStream(fc.nat()), (message, chances) => {
-      const bytes = encoded(message, 4);
+      const bytes = encoded(message);
       for (let round = 0; round < 10; round++) {
         const mutated = mutate(bytes, () => chances.next().value);
         try {
-          decodeMessage(mutated, 4);
+          decodeMessage(mutated);
         } catch (error) {
           ok(error instanceof MalformedBytesError, String(error));
           refusedCount++;
@@ -134,9 +126,9 @@ Deno.test("readMessage() of any other bytes throws, and nothing worse", () => {
 Deno.test("readMessage() refuses every message that was cut short", () => {
   fc.assert(
     fc.property(anyMessage, (message) => {
-      const bytes = encoded(message, 4);
+      const bytes = encoded(message);
       for (let length = 0; length < bytes.length; length++) {
-        throws(() => decodeMessage(bytes.subarray(0, length), 4), MalformedBytesError);
+        throws(() => decodeMessage(bytes.subarray(0, length)), MalformedBytesError);
       }
     }),
     { numRuns: 200 },
@@ -155,15 +147,15 @@ Deno.test("readMessage() copies payloads", () => {
     commitIndex: 4,
     safeIndex: 0,
   };
-  const bytes = encoded(message, 4);
-  const found = decodeMessage(bytes, 4);
+  const bytes = encoded(message);
+  const found = decodeMessage(bytes);
   bytes.fill(0);
   equal(found.kind === "append" && found.entries[0].payload[0], 9);
 });
 
 Deno.test("encodeMessage() refuses a message for its own node", () => {
   const stored: Message = { kind: "stored", from: 1, to: 1, term: 1, index: 1, indexTerm: 1 };
-  throws(() => encodeMessage(new ByteWriter(), stored, 4), TypeError);
+  throws(() => encodeMessage(new ByteWriter(), stored), TypeError);
 });
 
 function mutate(bytes: Uint8Array, chance: () => number): Uint8Array {
@@ -174,6 +166,6 @@ function mutate(bytes: Uint8Array, chance: () => number): Uint8Array {
   return target.subarray(0, chance() % 4 === 0 ? chance() % (target.length + 1) : target.length);
 }
 
-function decodeMessage(bytes: Uint8Array, version: number) {
-  return readMessage(new ByteReader(bytes), version);
+function decodeMessage(bytes: Uint8Array) {
+  return readMessage(new ByteReader(bytes));
 }

@@ -1,6 +1,6 @@
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, rejects } from "node:assert/strict";
 import { PeerChannel } from "../../../consensus/peers/channel.ts";
-import { protocolSince, protocolVersionMax } from "../../../consensus/peers/protocol.ts";
+import { protocolVersionMax } from "../../../consensus/peers/protocol.ts";
 import {
   decodePacket,
   encodePacket,
@@ -148,11 +148,11 @@ Deno.test("a restart of a relayed peer is a new connection, also if it returns o
       const open = mesh.echo([other, restarted], [7, 30]);
       await mesh.scheduler.run(10);
       if (isDirect) {
-        // The relay's notices are lost, and the older release ignores packets.
+        // The relay's notices are lost.
         mesh.network.tap = (frame) => isPacket(frame) ? [] : [{ frame, lateMs: 0 }];
         mesh.network.heal();
       }
-      mesh.start(restarted, isDirect ? protocolSince.relay - 1 : protocolVersionMax);
+      mesh.start(restarted);
       await rejects(mesh.scheduler.until(open, 500), { code: "outcome_unknown" });
       await mesh.scheduler.run(2_000);
       deepEqual(mesh.at[other].events, [`down ${restarted}`, `up ${restarted}`]);
@@ -252,18 +252,6 @@ Deno.test("the losses of a former relay fail no calls", async () => {
   mesh.handlers[2].bulkLost?.(3);
   mesh.handlers[2].peerDown(3);
   deepEqual(await mesh.scheduler.until(open, 2_000), [1, 7]);
-});
-
-Deno.test("a member of an older protocol receives no packets", async () => {
-  for (const older of numbersTo(3)) {
-    const mesh = new Mesh(numbersTo(3).map((id) => protocolSince.relay - (id === older ? 1 : 0)));
-    mesh.network.tap = (frame, { target }) => {
-      ok(target !== older || !isPacket(frame));
-      return [{ frame, lateMs: 0 }];
-    };
-    await mesh.cut([1, 3]);
-    equal(mesh.at[1].channel.isConnected(3), false);
-  }
 });
 
 Deno.test("a removed member loses its tunnel and gets no other", async () => {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { crc32 } from "node:zlib";
-import { protocolVersionMax } from "../../../consensus/peers/protocol.ts";
+import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import { PeerGreeter } from "../../../consensus/peers/greeter_deno.ts";
 import { encodeHello, HandshakeRefusedError } from "../../../consensus/peers/handshake.ts";
 import { splitAddress } from "../../../consensus/peers/stream_deno.ts";
@@ -73,13 +73,13 @@ Deno.test("TcpTransport finds a node again that was started anew", async () => {
 });
 
 Deno.test("TcpTransport agrees on the newest version that both speak", async () => {
-  const old = await tcpNode(1, { protocolVersionMax: 3 });
+  const old = await tcpNode(1, { protocolVersionMax: protocolVersionMin });
   const b = await tcpNode(2);
   const c = await tcpNode(3);
   introduce([old, b, c]);
   await until(() => [old, b, c].every(({ handler }) => handler.up.size === 2));
-  equal(old.transport.protocolOf(2), 3);
-  equal(b.transport.protocolOf(1), 3);
+  equal(old.transport.protocolOf(2), protocolVersionMin);
+  equal(b.transport.protocolOf(1), protocolVersionMin);
   equal(b.transport.protocolOf(3), protocolVersionMax);
   equal(c.transport.protocolOf(2), protocolVersionMax);
   for (const { transport } of [old, b, c]) await transport.close();

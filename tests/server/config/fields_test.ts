@@ -1,5 +1,5 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
-import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/protocol.ts";
+import { equal, ok } from "node:assert/strict";
+import { protocolVersionMax } from "../../../consensus/peers/protocol.ts";
 import { flagOf } from "../../../server/config/field.ts";
 import { configFields } from "../../../server/config/fields.ts";
 
@@ -25,8 +25,5 @@ Deno.test("configFields has defaults that fit their own bounds", () => {
 
 Deno.test("configFields lets a node speak all versions of the peers' protocol, by default", () => {
   const field = configFields.find(({ name }) => name === "peerProtocol");
-  deepEqual([field?.default, field?.bounds], [protocolVersionMax, [
-    protocolVersionMin,
-    protocolVersionMax,
-  ]]);
+  equal(field?.default, protocolVersionMax);
 });

@@ -327,8 +327,9 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
   },
 
   async token_naming() {
-    await using cluster = await openNodes("ab", { protocolVersion: 16 });
+    await using cluster = await openNodes("a");
     const { node, clock, disk } = cluster.member();
+    breakMethod(node.cluster, "recordNamingKey", new ShardError("no_leader", "No leader"));
     const host = { node, clock, disk, dataDirectory, logger: { log() {} }, onChange() {} };
     const naming = new TokenNaming({ ...host, secret: "new", previousSecret: "old" });
     const repairDisk = breakDisks(cluster, { kinds: ["create"], path: /NAMING/ });
@@ -342,7 +343,7 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     naming.name([{ name: "", token: "root" }]);
     match(
       await expectProblem(cluster, "token_naming", { repair }),
-      /older version; finalize/,
+      /No leader; restore the quorum/,
     );
   },
 
@@ -723,7 +724,7 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     const audited = new Audited();
     await using watched = watchingAudit(audited);
     const { cluster } = audited.app;
-    const reason = "b runs an older version";
+    const reason = "b is unreachable";
     cluster.run = () => Promise.resolve({ isDone: false, code: "member_missing", reason });
     await audited.order(1);
     await expectHealth(watched, 115_000);
@@ -807,20 +808,6 @@ Deno.test({
     equal(paused.node.standby?.here?.position, 0);
     slowMount.refused = undefined;
     await expectHealth({ ...paused, nodes: () => [paused.node, delayed.node] }, 630_000);
-  },
-});
-
-Deno.test({
-  name: "An archive that waits for the upgrade of a member is a problem",
-  ignore: !isLongRun,
-  async fn() {
-    await using cluster = ArchivedCluster.closed([..."abc"]);
-    await Promise.all([
-      cluster.start([["a", undefined], ["b", undefined]]),
-      cluster.start([["c", undefined]], { protocolVersion: 4, isArchiving: false }),
-    ]);
-    const repair = () => cluster.start([["c", cluster.kill("c")]]);
-    await expectProblem(watching(cluster), "log_shipping", { state: "stalled", repair });
   },
 });
 

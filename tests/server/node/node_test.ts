@@ -4,7 +4,6 @@ import type { Command } from "../../../server/node/mod.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { putLiving } from "../../support/sharding/applied_store.ts";
-import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
 import {
   dataDirectory,
@@ -391,21 +390,4 @@ Deno.test("Node lets a key expire whose node was closed at the time", async () =
   equal(await test.text("b"), "1");
   await test.restart();
   deepEqual((await history()).versions.map(({ kind }) => kind), ["expire", "set"]);
-});
-
-Deno.test("Node writes nothing that a member with an older program would stop at", async () => {
-  const isArchiving = false;
-  await using cluster = ArchivedCluster.closed(["a", "b", "c"]);
-  const older = cluster.start([["c", undefined]], { protocolVersion: 5, isArchiving });
-  await Promise.all([older, cluster.start([["a", undefined], ["b", undefined]], { isArchiving })]);
-  await cluster.put("k", "1");
-  const touch = transaction({ mutations: [{ op: "touch", key: "k", ttlMicros: hourMicros }] });
-  const run = () => {
-    const { node, soon } = cluster.member();
-    return cluster.world.scheduler.until(node.database.run(touch, soon));
-  };
-  await rejects(run(), { code: "upgrading" });
-  await cluster.start([["c", cluster.kill("c")]], { isArchiving });
-  await cluster.run(2_000);
-  equal((await run()).outcome, "committed");
 });

@@ -59,18 +59,11 @@ async function announcingEtcd(known: { etcdUrl?: string }, etcdUrl: string | und
   return { cluster, posted, running, own: () => cluster.parts.machine.state.members[0] };
 }
 
-Deno.test("Announcer withholds an etcd URL until all members support it", async () => {
+Deno.test("Announcer publishes an etcd URL while a member is down", async () => {
   const { cluster, posted, running, own } = await announcingEtcd({}, "http://a:2379");
-  await cluster.pass(3_000);
-  cluster.channel.connected.add(2);
-  cluster.channel.protocols.set(2, 15);
-  await cluster.pass(3_000);
-  deepEqual([posted, own().apiUrl], [[undefined], cluster.parts.who.apiUrl]);
-  cluster.channel.protocols.set(2, 16);
   await cluster.pass(1_000);
   await running;
-  deepEqual([posted, own().etcdUrl], [[undefined, "http://a:2379"], "http://a:2379"]);
-  equal(cluster.parts.machine.state.features, undefined);
+  deepEqual([posted, own().etcdUrl], [["http://a:2379"], "http://a:2379"]);
 });
 
 Deno.test("Announcer keeps, changes or removes an etcd URL while a member is down", async () => {

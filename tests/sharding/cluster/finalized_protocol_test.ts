@@ -2,7 +2,6 @@ import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { protocolVersionMax } from "../../../consensus/mod.ts";
 import { loneIdentity } from "../../../sharding/cluster/directory/identity.ts";
 import { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
-import { recordedProtocol } from "../../../sharding/cluster/features.ts";
 import {
   applyMeta,
   emptyMetaState,
@@ -26,7 +25,7 @@ Deno.test("the finalized protocol never falls, even in a forced recovery", () =>
   const { state } = applyMeta(lone, command, 1);
   equal(applyMeta(state, { ...command, protocol: protocolVersionMax - 1 }, 2).state, state);
   const recovered = applyMeta(state, { kind: "recover", clusterId: "d", nodeId: 1 }, 3).state;
-  equal(recordedProtocol(recovered), protocolVersionMax);
+  equal(recovered.finalizedProtocol, protocolVersionMax);
 });
 
 Deno.test("a release stops at the entry and the checkpoint of a later protocol", async () => {

@@ -1,6 +1,9 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { recoverQuorum } from "../../../server/node/lifecycle.ts";
+import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
+import { knownRecoveredVersion } from "../../../sharding/cluster/recovered_version.ts";
+import { applyMeta, emptyMetaState } from "../../../sharding/cluster/state/meta_state.ts";
 import type { CommandResult } from "../../../sharding/shard/model/command_result.ts";
 import { RangeLatches } from "../../../sharding/shard/writes/range_latches.ts";
 import { GroupCalls } from "../../../sharding/shard/rpc/group_calls.ts";
@@ -51,7 +54,7 @@ async function assertFenced(cluster: ArchivedCluster, name: string, seen: number
 async function recover(
   cluster: ArchivedCluster,
   image: DiskImage,
-  options: { protocolVersion?: number; clockAheadMs?: number } = {},
+  options: { clockAheadMs?: number } = {},
 ): Promise<void> {
   const { scheduler } = cluster.world;
   const disk = new SimDisk(image);
@@ -154,23 +157,14 @@ for (const shardCount of [1, 2]) {
   });
 }
 
-Deno.test("A recovery with peer protocol 14 fails earlier range checks after the upgrade", async () => {
-  await using cluster = ArchivedCluster.closed([..."abc"]);
-  const older = { isArchiving: false, protocolVersion: 14 };
-  await cluster.start(cluster.names.map((name) => [name, undefined]), older);
-  await cluster.member("b").put("kept", "");
-  const image = cluster.kill("a");
-  await cluster.run(3_000);
-  await cluster.member("b").put("lost", "");
-  const seen = await list(cluster, "b");
-  for (const name of "bc") cluster.kill(name);
-  await cluster.run(1_000);
-  await recover(cluster, image, older);
-  await cluster.run(1_000);
-  await restart(cluster, "a");
-  // Nobody has written since, so the first read has a version from before the recovery too.
-  deepEqual(await outcomes(cluster, "a", seen.version), Array(3).fill("check_failed"));
-  await assertFenced(cluster, "a", seen.version);
+Deno.test("A recovery that an older release recorded without a version counts from its time", () => {
+  const created = { ...emptyMetaState, clusterId: "c" };
+  const { state } = applyMeta(created, { kind: "recover", clusterId: "d", nodeId: 1 }, 500);
+  const machine = { state } as MetaMachine;
+  const versionAt = (nowMicros: number) =>
+    knownRecoveredVersion({ machine, time: { wallMicros: () => nowMicros } });
+  // A time in the future came from a wrong clock, and would fail every range check.
+  deepEqual([versionAt(600), versionAt(400)], [500, 0]);
 });
 
 for (const shardCount of [1, 2]) {

@@ -95,10 +95,8 @@ export class SimMember {
       readonly machine?: string;
       readonly role?: MemberRole;
       readonly archives?: readonly ArchiveTarget[];
-      /** The newest version of the peers' protocol that it speaks. */
+      /** As `--peer-protocol`. */
       readonly protocolVersion?: number;
-      /** Makes the node itself know of that limit, as `--peer-protocol` does. */
-      readonly isPinned?: boolean;
       /** Distance of its clock from the true time at its start. */
       readonly clockAheadMs?: number;
       /** A clock that can pause the node. */
@@ -122,7 +120,6 @@ export class SimMember {
       role = "data",
       archives,
       protocolVersion,
-      isPinned,
       standby,
       clock = new SimClock(scheduler),
       clockAheadMs,
@@ -136,7 +133,6 @@ export class SimMember {
     const { address = name, advertised = address, ...way } = others;
     if (clockAheadMs !== undefined) clock.jump(clockAheadMs);
     const transport = hub.transport(address, protocolVersion);
-    if (isPinned) Object.assign(transport, { protocolVersionMax: protocolVersion });
     if (given.clock !== undefined) transport.whenRunning = given.clock.whenRunning;
     const disk: SimDisk = new SimDisk(image, {
       clock,

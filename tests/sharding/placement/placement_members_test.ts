@@ -1,5 +1,4 @@
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { all, setAll, textsAt } from "../resharding/resharded_cluster.ts";
 import {
@@ -104,21 +103,4 @@ Deno.test("A node without shards that reaches nobody is no replica without lag",
   for (const name of ["b", "c"]) cluster.kill(name);
   await cluster.run(30_000);
   equal(cluster.member().node.cluster.lagMs, undefined);
-});
-
-Deno.test("A program that knows no placement cannot join once shards are placed", async () => {
-  await using cluster = await unplacedCluster({ protocolVersion: 14 });
-  const { node: { peers }, scheduler } = cluster.member();
-  const askAsOlder = (name: string, digit: string) => {
-    const nonce = digit.repeat(32);
-    const who = { name, role: "router", zone: "", peerAddress: name, apiUrl: "", nonce };
-    return scheduler.until(peers.ask("b", "join", packBody(who), cluster.member().soon));
-  };
-  await askAsOlder("d", "d");
-  await settle(cluster, { kind: "remove", name: "d", isForced: false });
-  await settle(cluster, { kind: "rebalance", replicaCount: 1 });
-  await rejects(askAsOlder("e", "e"), { code: "refused", message: /upgrade it first/ });
-  equal(idOf(cluster, "e"), undefined);
-  await join(cluster, "f", "data");
-  ok(idOf(cluster, "f"));
 });

@@ -339,8 +339,7 @@ Deno.test("place() balances bytes and load of 1,024 shards on 100 nodes, and set
   }
 });
 
-Deno.test("leadersOf() can agree with older releases, which make no chains without threads", () => {
+Deno.test("leadersOf() moves leaders in a chain to even them out", () => {
   const state = stateOf([{ nodes: [1, 2] }, { nodes: [2, 3] }, { nodes: [1] }]);
-  deepEqual([...leadersOf(state, { isLegacy: true }).values()], [1, 2, 1]);
   deepEqual([...leadersOf(state).values()], [2, 3, 1]);
 });

@@ -356,30 +356,21 @@ Deno.test("An archive that has a lost write begins another past", async () => {
   ok((await cluster.store.writes(cluster.state().past)).includes(late));
 });
 
-Deno.test("giveUp() revalidates a unique index, after the upgrade if a member is older", {
+Deno.test("giveUp() revalidates a unique index", {
   ignore: !isSweep,
 }, async () => {
-  for (const protocolVersion of fewOf(1, [undefined, 13])) {
-    await using cluster = await fiveNodes();
-    await buildUnique(cluster);
-    await leaveBehind(cluster, "c");
-    const names = keys.filter((name) =>
-      cluster.member().node.cluster.shardMap.shardOf(`u/${name}`) === 1
-    );
-    await cluster.member().run({ kind: "transfer", to: "a" });
-    for (const name of names) await commit(cluster, putUser(name, name));
-    await kill(cluster);
-    if (protocolVersion !== undefined) {
-      await cluster.start([["b", cluster.kill("b")]], { isArchiving: false, protocolVersion });
-      await cluster.run(3_000);
-      match(JSON.stringify(await giveUp(cluster)), /"whyUnreconciled":"[abc] runs an older/);
-      await restart(cluster, "b");
-      await cluster.run(3_000);
-    }
-    ok((await giveUp(cluster)).isDone);
-    await expectAll(cluster, names.map((name) => [putUser("copy", name), `u/${name}`]));
-    await settled(cluster);
-    await checkClaims(cluster);
-    match(JSON.stringify(await giveUp(cluster, lost, true)), /"phase":"done".*: valid/);
-  }
+  await using cluster = await fiveNodes();
+  await buildUnique(cluster);
+  await leaveBehind(cluster, "c");
+  const names = keys.filter((name) =>
+    cluster.member().node.cluster.shardMap.shardOf(`u/${name}`) === 1
+  );
+  await cluster.member().run({ kind: "transfer", to: "a" });
+  for (const name of names) await commit(cluster, putUser(name, name));
+  await kill(cluster);
+  ok((await giveUp(cluster)).isDone);
+  await expectAll(cluster, names.map((name) => [putUser("copy", name), `u/${name}`]));
+  await settled(cluster);
+  await checkClaims(cluster);
+  match(JSON.stringify(await giveUp(cluster, lost, true)), /"phase":"done".*: valid/);
 });

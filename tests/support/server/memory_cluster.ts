@@ -39,7 +39,7 @@ export function memberView(name: string, given: Partial<MemberView> = {}): Membe
 export class MemoryCluster implements ClusterAdmin {
   shardMap = new ShardMap(1, { kind: "tag" });
   readonly identity = { clusterId: "memory", nodeId: 1 };
-  features: ClusterAdmin["features"] = { isAvailable: () => true, enable: () => undefined };
+
   shardLeaders = (): (number | undefined)[] =>
     Array(this.shardMap.count).fill(this.leader.leaderId);
   access = emptyAccess;

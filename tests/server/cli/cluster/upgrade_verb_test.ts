@@ -8,16 +8,16 @@ import { isSweep } from "../../../support/share.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 import { cli, smallNode } from "../harness.ts";
 
-/** Starts a single node that is pinned to protocol 16. Returns a function that runs commands against it. */
+/** Starts a single node that is pinned to protocol 19. Returns a function that runs commands against it. */
 async function startPinned(stack: AsyncDisposableStack, given: Record<string, string>) {
-  const flags = { listen: "127.0.0.1:0", ...smallNode, peerProtocol: "16", ...given };
+  const flags = { listen: "127.0.0.1:0", ...smallNode, peerProtocol: "19", ...given };
   const server = createServer({ config: readConfig({ flags }), parts: { logger: silentLogger } });
   stack.defer(() => server.stop());
   await server.start();
   return Object.assign((...words: string[]) => cli([...words, "--url", server.url]), { server });
 }
 
-Deno.test("upgrade finalize waits for the standby, and then enables features", () =>
+Deno.test("upgrade finalize waits for the standby", () =>
   withFolder(async (folder) => {
     await using stack = new AsyncDisposableStack();
     Deno.mkdirSync(`${folder}/archive`);
@@ -27,17 +27,15 @@ Deno.test("upgrade finalize waits for the standby, and then enables features", (
     const standby = await startPinned(stack, { dataDir: `${folder}/s`, follow: archive });
     await untilHolds(async () => {
       const { stdout } = await primary("upgrade");
-      match(stdout, new RegExp(`│ ${productVersion} +│ 16 +│ ${protocolVersionMax} `));
+      match(stdout, new RegExp(`│ ${productVersion} +│ 19 +│ ${protocolVersionMax} `));
       match(
         stdout,
-        /standby \w+: protocol 16.*\n.*blocked\ndowngrade: possible.* 16\nnext step: standby/,
+        /standby \w+: protocol 19.*\n.*blocked\ndowngrade: possible.* 19\nnext step: standby/,
       );
     });
     const refused = await primary("upgrade", "finalize");
     equal(refused.exitCode, 1);
     match(refused.stderr, /refused: .*standby \w+ does not use.*--ignore-standbys/);
-    const patch = ["patch", "a", '{"b":1}', "--upsert", "--ttl", "1h"];
-    match((await primary(...patch)).stderr, /upgrading/);
 
     match((await standby("upgrade", "finalize")).stdout, /finalized\n.*not possible\n.*primary/);
     await untilHolds(async () =>
@@ -49,7 +47,7 @@ Deno.test("upgrade finalize waits for the standby, and then enables features", (
       protocolVersionMax,
       null,
     ]);
-    equal((await primary(...patch)).stderr, "");
+    equal((await primary("patch", "a", '{"b":1}', "--upsert")).stderr, "");
     await untilHolds(async () => match((await standby("get", "a")).stdout, /"b": ?1/));
   }));
 
@@ -81,38 +79,13 @@ Deno.test("upgrade finalize needs an admin token, and a readable archive unless 
     match((await root("upgrade", "finalize", "--ignore-standbys")).stdout, /finalized/);
   }));
 
-Deno.test("upgrade shows the members and the first step on a release without the route", async () => {
-  const members = [{ name: "a", version: "0.5.0", protocol: 18 }, {
-    name: "b",
-    version: "0.4.0",
-    protocol: 17,
-  }, { name: "down", version: null, protocol: null }];
-  await using old = Deno.serve(
-    { hostname: "127.0.0.1", port: 0, onListen() {} },
-    ({ url }) =>
-      url.includes("/v1/cluster")
-        ? Response.json({ members })
-        : Response.json({ code: "not_found", status: 404 }, {
-          status: 404,
-          headers: { "content-type": "application/problem+json" },
-        }),
-  );
-  const url = ["--url", `http://127.0.0.1:${old.addr.port}`];
-  const shown = await cli(["upgrade", ...url]);
-  equal(shown.exitCode, 0);
-  match(shown.stdout, /b +│ 0.4.0 +│ 17 .*blocked.*next step: .*--peer-protocol 17/s);
-  const refused = await cli(["upgrade", "finalize", ...url]);
-  equal(refused.exitCode, 1);
-  match(refused.stderr, /older_version: .*--peer-protocol 17/);
-});
-
 Deno.test("upgrade works with links, a switchover, a restore and a forced recovery", {
   ignore: !isSweep,
 }, () =>
   withFolder(async (folder) => {
     await using stack = new AsyncDisposableStack();
     const start = (name: string, flags = {}) =>
-      startPinned(stack, { dataDir: `${folder}/${name}`, peerProtocol: "17", ...flags });
+      startPinned(stack, { dataDir: `${folder}/${name}`, ...flags });
     const output = async (running: ReturnType<typeof cli>): Promise<string> => {
       const { exitCode, stdout, stderr } = await running;
       equal(exitCode, 0, stderr + stdout);
@@ -140,13 +113,13 @@ Deno.test("upgrade works with links, a switchover, a restore and a forced recove
       match(await output(run("upgrade")), /finalized\ndowngrade: not possible/);
     }
 
-    // Neither an archive nor a survivor tells whether its cluster was finalized.
+    // Neither an archive nor a survivor tells the version of its cluster, so both get the newest.
     await west.server.stop();
     await output(cli(["recover-quorum", "--data-dir", `${folder}/west`, "--yes"]));
     for (const name of ["restored", "west"]) {
       const run = await start(name);
       await untilHolds(async () =>
-        match(await output(run("upgrade")), /ready\ndowngrade: not known/)
+        match(await output(run("upgrade")), /finalized\ndowngrade: not possible/)
       );
       match(await output(run("upgrade", "finalize")), /finalized/);
       match(await output(run("get", "b")), /linked/);

@@ -34,23 +34,19 @@ async function fiveNodes(): Promise<ArchivedCluster> {
   return cluster;
 }
 
-for (const protocolVersion of [16, undefined]) {
-  Deno.test(`a stop waits until a missing voter is back, with protocol ${protocolVersion ?? "unpinned"}`, async () => {
-    await using cluster = await unplacedCluster({ protocolVersion });
-    const image = cluster.kill("b");
-    // With the older protocol, a node knows only its connections.
-    if (protocolVersion !== undefined) await cluster.run(5_000);
-    const released = askToStop(cluster, ["c"]);
-    await cluster.run(5_000);
-    await setAll(cluster, "0");
-    deepEqual(released, []);
-    await cluster.start([["b", image]], { isArchiving: false });
-    await cluster.until(() => released.length === 1, 5_000);
-    cluster.kill("c");
-    await cluster.run(3_000);
-    await setAll(cluster, "1");
-  });
-}
+Deno.test("a stop waits until a missing voter is back", async () => {
+  await using cluster = await unplacedCluster();
+  const image = cluster.kill("b");
+  const released = askToStop(cluster, ["c"]);
+  await cluster.run(5_000);
+  await setAll(cluster, "0");
+  deepEqual(released, []);
+  await cluster.start([["b", image]], { isArchiving: false });
+  await cluster.until(() => released.length === 1, 5_000);
+  cluster.kill("c");
+  await cluster.run(3_000);
+  await setAll(cluster, "1");
+});
 
 Deno.test("of nodes that stop at once, only as many proceed as the quorum allows, until the time limit", async () => {
   for (const [open, spareCount] of [[unplacedCluster, 1], [fiveNodes, 2]] as const) {

@@ -1,8 +1,6 @@
 import { deepEqual, match } from "node:assert/strict";
 import { protocolVersionMax } from "../../../../consensus/peers/protocol.ts";
-import type { PeerChannel } from "../../../../consensus/mod.ts";
 import { createServer, readConfig } from "../../../../server/mod.ts";
-import { memberVersion } from "../../../../server/routes/admin/member_versions.ts";
 import { productVersion } from "../../../../server/wire/version.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
@@ -32,12 +30,12 @@ Deno.test("a pinned member and an unpinned one each show both versions and proto
       return server;
     };
     const peerListen = `127.0.0.1:${freePorts(1)[0]}`;
-    const pinned = await start("a", { peerListen, peerProtocol: "14" });
+    const pinned = await start("a", { peerListen, peerProtocol: "19" });
     const unpinned = await start("b", { join: peerListen, role: "router" });
     const shown = async (url: string, path: string, list: string) =>
       (await (await fetch(url + path)).json())[list]
         .map(({ name, version, protocol }: Record<string, unknown>) => [name, version, protocol]);
-    const expected = [["a", productVersion, 14], ["b", productVersion, protocolVersionMax]];
+    const expected = [["a", productVersion, 19], ["b", productVersion, protocolVersionMax]];
     for (const { url } of [pinned, unpinned]) {
       await untilHolds(async () => {
         deepEqual(await shown(url, "/v1/cluster", "members"), expected);
@@ -53,17 +51,3 @@ Deno.test("a pinned member and an unpinned one each show both versions and proto
       });
     }
   }));
-
-Deno.test("memberVersion() uses the negotiated protocol for a release that reports none", () => {
-  const peers = {
-    isConnected: (id: number) => id === 2,
-    protocolOf: () => 13,
-  } as unknown as PeerChannel;
-  const reported = { version: "0.1.0" };
-  deepEqual(memberVersion({ peers }, { nodeId: 2, reported }), { ...reported, protocol: 13 });
-  deepEqual(memberVersion({ peers }, { nodeId: 3, reported }), { ...reported, protocol: null });
-  deepEqual(memberVersion({ peers }, { nodeId: 2, reported: undefined }), {
-    version: null,
-    protocol: null,
-  });
-});

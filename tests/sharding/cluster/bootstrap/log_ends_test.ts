@@ -1,5 +1,4 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { LogEnds } from "../../../../sharding/cluster/bootstrap/log_ends.ts";
 import { channelOver } from "../../../consensus/memory_transport.ts";
 import type { DiskImage } from "../../../sim/disk/disk_image.ts";
@@ -35,10 +34,10 @@ async function withOlderImage() {
 }
 
 /** Two connected nodes whose logs end at 10. */
-async function connectedPair(protocolVersion: number = protocolSince.pushedLogEnds) {
+async function connectedPair() {
   const { scheduler, hub } = simWorld();
   const nodes = await Promise.all([1, 2].map(async (nodeId) => {
-    const channel = channelOver(hub.transport(`n${nodeId}`, protocolVersion), hub.clock);
+    const channel = channelOver(hub.transport(`n${nodeId}`), hub.clock);
     const [log, fatal] = [{ end: 10 }, [] as unknown[]];
     const onFatal = (error: unknown) => fatal.push(error);
     const ends = new LogEnds({ channel, clock: hub.clock, log, onFatal });
@@ -87,10 +86,7 @@ Deno.test("LogEnds stops a connected older copy once the members table reveals i
   match(String(two.fatal[0]), /it is an older copy/);
 });
 
-Deno.test("LogEnds polls a peer of protocol 13, and one that sends nothing else", async () => {
-  const older = await connectedPair(13);
-  older.nodes[1].log.end = 20;
-  deepEqual([await older.refresh(), older.nodes[0].ends.of(2), await older.refresh()], [2, 20, 2]);
+Deno.test("LogEnds polls a peer that sends nothing else", async () => {
   const { scheduler, refresh } = await connectedPair();
   await scheduler.run(1_000);
   equal(await refresh(), 2);

@@ -224,14 +224,11 @@ Deno.test("Orders for a machine cover its threads", async () => {
   kill(cluster, "b");
 });
 
-Deno.test("No thread joins beside an older member, or beside a witness", long, async () => {
+Deno.test("No thread joins beside a witness", long, async () => {
   await using cluster = await threadedCluster({ a: 1 });
   await start(cluster, [["w"]], { join: "a", role: "witness" });
   await cluster.run(1_000);
   await rejects(start(cluster, [["w.2"]]), /only data nodes support additional data threads/);
-  await start(cluster, [["b"]], { join: "a", protocolVersion: 12 });
-  await cluster.run(1_000);
-  await rejects(start(cluster, [["a.2"]]), /b runs an older version/);
 });
 
 Deno.test(
