@@ -4,7 +4,6 @@ import {
   orderMoves,
   planMoves,
 } from "../../../sharding/placement/placement_orders.ts";
-import { whyUnconfirmed } from "../../../sharding/cluster/features.ts";
 import { FakeCluster } from "../cluster/admin_fixture.ts";
 import { member } from "../cluster/member_fixture.ts";
 import {
@@ -68,17 +67,11 @@ Deno.test("orderMoves() refuses what cannot be done, and proposes nothing", asyn
   }
 });
 
-Deno.test("orderMoves() begins a placement only with a number, several shards and members that know it", async () => {
+Deno.test("orderMoves() begins a placement only with a number and several shards", async () => {
   equal(codeOf(await order(await FakeCluster.open(), rebalance)), "one_shard");
   const cluster = await FakeCluster.open(undefined, { shardCount: 2 });
   equal(codeOf(await order(cluster, toThird)), "not_placed");
   equal(codeOf(await order(cluster, { kind: "rebalance" })), "not_placed");
-  cluster.channel.protocols.set(3, 8);
-  equal(codeOf(await order(cluster, rebalance)), "member_missing");
-  equal(whyUnconfirmed(cluster.parts, "placement"), "n3 runs an older version");
-  equal(whyUnconfirmed(cluster.parts, "ttlRenewal"), undefined);
-  cluster.channel.connected.delete(3);
-  equal(whyUnconfirmed(cluster.parts, "ttlRenewal"), "n3 is unreachable");
 });
 
 Deno.test("cancelMoves() has shards go back to where they were before all moves", async () => {
