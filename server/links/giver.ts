@@ -26,7 +26,7 @@ import { covers, type Write } from "../../sharding/shard/conflicts/write.ts";
 import { expiryFlag, withoutCounters } from "../../sharding/shard/model/value.ts";
 import { rangesOf } from "./directory.ts";
 import { everywhere, type Knowledge, seenOf, within } from "./knowledge.ts";
-import { type Ask, type Body, type PageKey, pageKeyCountMax, sizeOf } from "./message.ts";
+import { type Ask, type Body, pageKeyCountMax, sizeOf } from "./message.ts";
 import type { Bucket, ChangedKeys, KeysAt, KeyState, LinkReads, PageBounds } from "./reads.ts";
 import { type Definition, type Join, type States } from "./states.ts";
 
@@ -84,10 +84,9 @@ export class Giver {
       if (!await wait(this.freeAtMs - clock.monotonicMs())) return {};
     }
     try {
-      const read = ask.position === 0
+      const body = ask.position === 0
         ? await this.#copy(link, ask)
         : await this.#changes(link, ask, wait);
-      const body = ask.acceptsDerived ? read : { ...read, keys: read.keys?.map(withoutDerived) };
       const { rateBytes } = link.terms;
       const sizeBytes = body.keys?.reduce((sum, one) => sum + sizeOf(one), 0) ?? 0;
       if (rateBytes > 0) this.freeAtMs = clock.monotonicMs() + 1_000 * sizeBytes / rateBytes;
@@ -284,12 +283,6 @@ export async function differingOf(
   );
   const ranges = within(everywhere(differing, new Map()), question.ranges);
   return { ranges, end: compared[compared.length - 1].end };
-}
-
-/** Returns a key in the encoding of older releases, which also omits the marks of fields. */
-function withoutDerived(key: PageKey): PageKey {
-  const fresh = key.fresh.map((one) => one.isDerived ? { ...one, isDerived: undefined } : one);
-  return { ...key, fresh };
 }
 
 /** The bounds leave so much room that only one large commit or key can be more than the taker commits. */

@@ -54,6 +54,8 @@ export interface Terms {
 
 /** All that a message says of its link. */
 export interface Head {
+  /** See `capabilities.ts`. Absent up to release 0.6.0. */
+  readonly version?: number;
   readonly from: End;
   readonly to: End;
   /** Identities that the receiver has had before `to.identity`. */
@@ -71,7 +73,7 @@ export interface Head {
   /** The sum of the sender's directory, and its rows if the receiver may lack some. */
   readonly digest: number;
   readonly rows?: readonly Row[];
-  /** The identities that accept exact writes (`exact_writes.ts`). */
+  /** The identities that accept exact writes (`capabilities.ts`). */
   readonly exact?: readonly number[];
   /** Set while the sender waits for the outcome of a check, which only the calling side can run. */
   readonly checkId?: number;
@@ -92,7 +94,7 @@ export interface Ask extends Place {
   readonly doubted?: Seen;
   /** The size of the largest command that it can commit. */
   readonly sizeBytesMax: number;
-  /** Set if it can store derived writes. Otherwise they are sent as ordinary ones. */
+  /** Set if it can store derived writes. See `capabilities.ts`. */
   readonly acceptsDerived?: boolean;
   /** In a copy or a check: the sums of its own next keys. */
   readonly buckets?: readonly Bucket[];
@@ -196,6 +198,7 @@ const bucketsShape: is.Shape<readonly Bucket[]> = (value) => {
 
 const messageShape = is.object<Omit<Message, "keys">>({
   head: is.maybe(is.object<Head>({
+    version: is.maybe(is.count),
     from: endShape,
     to: endShape,
     former: is.list(is.identity, 1_024),

@@ -13,6 +13,7 @@ import { checkDeadline } from "../../sharding/shard/model/failures.ts";
 import { overlaps } from "../../sharding/shard/conflicts/settings.ts";
 import { hashOf } from "../../sharding/shard/model/shard_map.ts";
 import { oppositeOf, probeMs } from "./dialer.ts";
+import { messageVersion } from "./capabilities.ts";
 import { checkJoining, refusal, type Row } from "./directory.ts";
 import {
   type LinkAdmin,
@@ -261,7 +262,7 @@ export class Orders implements LinkAdmin {
     const rows = this.#rowsAs(as);
     const from = { name: as, root: rows[0].root, identity: rows[0].identity, id };
     const head = {
-      ...{ from, to: peer, terms, rows, clockMicros: reads.versionNow },
+      ...{ version: messageVersion, from, to: peer, terms, rows, clockMicros: reads.versionNow },
       ...{ former: [], known: new Map(), position: 0, isSetBack: false, digest: 0 },
     };
     const hello = { prefixes, direction: oppositeOf(direction), url: address?.url ?? "" };

@@ -9,9 +9,17 @@
 import { crc32 } from "node:zlib";
 import type { Clock } from "../../storage/env/mod.ts";
 import { type ElectionSetting, electionWaitMs } from "../../consensus/definitions.ts";
+import {
+  type Capability,
+  exactIdentities,
+  haltDetail,
+  identitiesAmong,
+  lackedBy,
+  messageVersion,
+  neededBy,
+} from "./capabilities.ts";
 import { answerCheck } from "./comparison.ts";
 import { joinedRows, rangesOf, refusal } from "./directory.ts";
-import { exactIdentities, identitiesAmong } from "./exact_writes.ts";
 import { Giver, type GiverConfig, idleMs, type Wait } from "./giver.ts";
 import { within } from "./knowledge.ts";
 import { type LinkCheck, LinkError, type LinkView } from "./link_admin.ts";
@@ -67,6 +75,8 @@ export class Peer {
   readonly #beganMs: number;
   readonly #failing = new Map<string, { sinceMs: number; atMs: number; detail: string }>();
   #sides: { readonly pair: string; readonly giver: Giver; readonly taker: Taker } | undefined;
+  /** The capability for which the next page waits. */
+  #awaited: Capability | undefined;
   #metsAtMs = -Infinity;
   #toldAtMs = -Infinity;
 
@@ -98,11 +108,12 @@ export class Peer {
     const digest = this.#digest;
     const isMeasured = clock.monotonicMs() - (this.clock?.measuredAtMs ?? -Infinity) < 2 * holdMs;
     const head: Head = {
+      version: messageVersion,
       from: { name: rows[0].name, root: rows[0].root, identity, id },
       ...{ to: peer, former, known, terms, digest, checkId: this.wanted?.id },
       position: states.placeOf(link).position,
       isSetBack: setbacks.isSetBack,
-      stuck: this.#stuck,
+      stuck: this.#haltDetail ?? this.#stuck,
       clockMicros: reads.versionNow,
       aheadMicros: isMeasured ? this.clock?.aheadMicros : undefined,
       rows: this.heard?.head.digest === digest && !body.hello ? undefined : rows,
@@ -210,8 +221,11 @@ export class Peer {
         if (jsonOf(directory) !== jsonOf(states.directory)) await states.commit({ directory });
       });
     }
+    const lacked = ask && this.heard ? lackedBy(this.heard.head, ask) : [];
+    if (ask && !lacked.some((one) => one === this.#awaited)) this.#awaited = undefined;
     const mayGive = (ask?: Ask): ask is Ask =>
       ask !== undefined && this.link.direction !== "in" && !this.#isHalted &&
+      this.#awaited === undefined &&
       pairOf(this.link) === pair &&
       // Two that were both recovered must not wait for each other.
       setbacks.awaited.every((name) => name === this.name && ask.knowledge.length === 0);
@@ -220,6 +234,7 @@ export class Peer {
       if (!await wait(mayGive(ask) ? 50 : holdMs)) return {};
     }
     const body = await this.#current.giver.give(this.link, ask, wait);
+    this.#awaited ??= neededBy(body.keys ?? [], lacked);
     return mayGive(ask) ? body : {};
   }
 
@@ -302,6 +317,8 @@ export class Peer {
     // The node that has worked before knew more.
     const isOver = link.status.state === "paused" && link.status.reason !== "peer_restored";
     if (heard === undefined && !isOver) return link.status;
+    const detail = this.#haltDetail;
+    if (detail !== undefined) return { state: "down", reason: "peer_outdated", detail };
     const stuck = this.#stuck ?? heard?.head.stuck;
     if (stuck !== undefined) {
       return { state: "down", reason: "pages_fail", detail: withoutToken(stuck, link.address) };
@@ -393,6 +410,10 @@ export class Peer {
     const { identity, terms } = this.link;
     return terms.isPaused || identity !== states.identity || setbacks.isSetBack ||
       setbacks.isRecovered || this.heard?.head.isSetBack === true;
+  }
+
+  get #haltDetail(): string | undefined {
+    return this.#awaited && haltDetail(this.name, this.#awaited);
   }
 
   /** The last error of a direction that keeps failing. */

@@ -116,7 +116,7 @@ interface Contents {
   directory: {
     readonly rows: readonly Row[];
     readonly mets: readonly Met[];
-    /** The other identities that accept exact writes (`exact_writes.ts`). */
+    /** The other identities that accept exact writes (`capabilities.ts`). */
     readonly exact?: readonly number[];
   };
 }

@@ -185,10 +185,6 @@ export class Taker {
     is.need(known.every((name) => name.version < is.versionEnd), "an invalid name");
     is.need(fresh.every((write) => covers(seen, write)), "a write that its sender does not know");
     is.need(fresh.every(({ rank }) => rank <= rankMax), "a timestamp too far in the future");
-    is.need(
-      this.#config.states.settings.isExact !== undefined || !fresh.some(({ isExact }) => isExact),
-      "a write that requires peer protocol 14 on all members",
-    );
     if (!fresh.some((write) => covers(own, write))) return [key, { known, fresh, seen, isTold }];
     const parts = Object.groupBy(fresh, (write) => covers(own, write) ? "old" : "new");
     return [key, { known: [...known, ...parts.old ?? []], fresh: parts.new ?? [], seen, isTold }];

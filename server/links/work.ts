@@ -13,7 +13,6 @@ import { pause } from "../../sharding/shard/model/pause.ts";
 import type { ElectionSetting } from "../../consensus/definitions.ts";
 import { Dialer, type DialerConfig } from "./dialer.ts";
 import { metByAll, middleClock } from "./directory.ts";
-import { wantedExactness } from "./exact_writes.ts";
 import type { HoldLimits, LinkHolds } from "./holds.ts";
 import { type Knowledge, seenOf } from "./knowledge.ts";
 import { type LinkCaller, LinkError } from "./link_admin.ts";
@@ -167,9 +166,9 @@ export class Work {
       // Writes are cheaper without a correction.
       const correctionMicros = !isOff ? before : Math.abs(middle) > driftMicros ? middle : 0;
       const scope = this.scopeOf(states.book.links);
-      if (!isOff && scope.isExact === isExact && jsonOf(scope.prefixes) === jsonOf(prefixes)) {
-        return;
-      }
+      // Settings of an earlier release may not be exact. Declaring would clear the mark of a restore, so that waits.
+      const isCurrent = isExact || states.links.isRestored;
+      if (!isOff && isCurrent && jsonOf(scope.prefixes) === jsonOf(prefixes)) return;
       await states.declare({ ...scope, correctionMicros });
       if (!isOff) return;
       const reason = `conflict timestamps now use this cluster's clock with an offset of ${
@@ -182,12 +181,11 @@ export class Work {
   /** Returns the settings that depend on the links. */
   scopeOf(
     links: readonly Definition[],
-  ): { prefixes: string[]; formerPrefixes: string[]; isExact?: boolean } {
+  ): { prefixes: string[]; formerPrefixes: string[]; isExact: true } {
     const prefixes = [...new Set(links.flatMap((link) => link.prefixes))].sort();
     const { prefixes: before = [], formerPrefixes = [] } = this.states.links ?? {};
     const former = [...before, ...formerPrefixes].filter((one) => !prefixes.includes(one));
-    const isExact = wantedExactness(this.states);
-    return { prefixes, formerPrefixes: former.sort(), isExact };
+    return { prefixes, formerPrefixes: former.sort(), isExact: true };
   }
 
   async #run(): Promise<void> {

@@ -1,6 +1,5 @@
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual } from "node:assert/strict";
 import { serialize } from "node:v8";
-import { decodeMessage } from "../../../server/links/message.ts";
 import type { Mutation } from "../../../server/node/mod.ts";
 import { contentTypeV8 } from "../../../sharding/shard/model/kv_number.ts";
 import { isLongRun } from "../../support/share.ts";
@@ -33,17 +32,6 @@ async function conflictsOf(site: Site) {
 
 async function listedKeys(site: Site): Promise<string[]> {
   return (await conflictsOf(site)).map(({ key }) => key);
-}
-
-/** Returns a growing list with the mark of each write that is sent. */
-function watchMarks(all: LinkedClusters): (boolean | undefined)[] {
-  const sent: (boolean | undefined)[] = [];
-  all.onTheWay = ({ bytes }) => {
-    const writes = decodeMessage(bytes).keys?.flatMap(({ fresh }) => fresh) ?? [];
-    sent.push(...writes.map(({ isDerived }) => isDerived));
-    return bytes;
-  };
-  return sent;
 }
 
 // Guarantee: REP-3
@@ -101,41 +89,4 @@ Deno.test("An append is a derived write through a node that lacks its shard", {
   all.heal();
   await all.settled();
   for (const site of [a, b]) deepEqual(await listedKeys(site), ["a0", ...a.nodes.keys()].sort());
-});
-
-Deno.test("Appends and sums alone leave a linked cluster able to downgrade", async () => {
-  await using all = await LinkedClusters.open({ a: { nodeCount: 3 }, b: {} });
-  const [a, b] = all.sites.values();
-  await all.link("a", "b");
-  await all.settled();
-  const sent = watchMarks(all);
-  await run(a, updates.filter(({ op }) => op === "append" || op === "kv_sum"));
-  await all.settled();
-  await a.stop();
-  await a.start(["a1", "a2"]);
-  await run(a, [append("append")]);
-  await all.settled();
-  equal((await b.texts()).append, "  ");
-  // Only the first use of the feature needs every member.
-  await rejects(run(a, [increment("n")]), { code: "upgrading", message: /a3 is unreachable/ });
-  deepEqual(new Set(sent), new Set([undefined]));
-});
-
-Deno.test("A cluster with older members gets derived writes as ordinary ones", async () => {
-  await using all = await LinkedClusters.open({ a: {}, old: { nodeCount: 2, protocol: 14 } });
-  const [a, old] = all.sites.values();
-  await all.link("a", "old");
-  await all.settled();
-  const sent = watchMarks(all);
-  all.cut("a", "old");
-  await run(a, [increment("n")]);
-  await run(a, [append("log")]);
-  await run(old, [append("log")]);
-  all.heal();
-  await all.settled();
-  ok(sent.length >= 3);
-  equal(sent.includes(true), false);
-  for (const site of [a, old]) deepEqual(await site.texts(), { log: " ", n: '{"n":1}' });
-  deepEqual([await listedKeys(a), await listedKeys(old)], [["log"], []]);
-  deepEqual((await a.links.check("old", a.soon)).differing, []);
 });

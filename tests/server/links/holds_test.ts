@@ -10,7 +10,7 @@ const limits = { logSizeBytesMax: 100 * mebibyte, awayMs: 24 * hourMs, deadlineM
 function world() {
   const it = {
     ...{ state: emptyMetaState, nowMs: 0, versionNow: 100, watermark: 0, proposedCount: 0 },
-    ...{ written: 0, room: Infinity, isFull: false, older: undefined as string | undefined },
+    ...{ written: 0, room: Infinity, isFull: false },
     open: () =>
       new LinkHolds({
         machine: it,
@@ -28,7 +28,6 @@ function world() {
         newestVersion: () => it.versionNow,
         roomBytes: () => it.room,
         isFull: () => it.isFull,
-        features: { isAvailable: () => it.older === undefined },
       }),
     held: (): string[] => (it.state.links ?? []).map((one) => `${one.target} ${one.position}`),
   };
@@ -43,9 +42,6 @@ Deno.test("LinkHolds.keep() commits what is new, lower or gone at once, and what
     return it.held();
   };
   deepEqual(await keep(), []);
-  it.older = "b";
-  deepEqual([await keep(50), it.proposedCount], [[], 0]);
-  it.older = undefined;
   deepEqual(await keep(50), ["x 49"]);
   deepEqual(await keep(60), ["x 49"]);
   it.nowMs += 10_000;

@@ -32,8 +32,6 @@ export interface SiteShape {
   readonly shardCount?: number;
   /** Set to place the shards. */
   readonly replicaCount?: number;
-  /** The peer protocol of its nodes, if it has several. */
-  readonly protocol?: number;
   /** Its clock less the true one. */
   readonly aheadMs?: number;
   /** By default, memtables are tiny. */
@@ -162,8 +160,6 @@ export class Site {
   /** The token that it wants of peers. */
   token: string | undefined;
   aheadMs: number;
-  /** Applies to the nodes that start from now on. */
-  protocol: number | undefined;
   readonly #shape: SiteShape;
   readonly #all: LinkedClusters;
   readonly #names: readonly string[];
@@ -172,7 +168,6 @@ export class Site {
   constructor(name: string, shape: SiteShape, all: LinkedClusters) {
     this.name = name;
     this.aheadMs = shape.aheadMs ?? 0;
-    this.protocol = shape.protocol;
     this.#shape = shape;
     this.#all = all;
     this.hub = new MemoryHub(all.clock, { delayMs: 0.25 });
@@ -311,7 +306,7 @@ export class Site {
         caller: all.callerOf(this.#callsAs ?? this.name),
       },
       cluster: this.#names.length === 1 ? undefined : {
-        transport: this.hub.transport(peerAddress, this.protocol),
+        transport: this.hub.transport(peerAddress),
         founders: this.#names.map((name) => ({ name, address: `${name}:4513` })),
         introduction: () => ({ role: "data", zone: "", peerAddress, apiUrl: `http://${name}` }),
       },

@@ -1,0 +1,65 @@
+/**
+ * The version of link messages, and the kinds of writes that a peer can store.
+ *
+ * A message without a version counts as one of release 0.6.0, which announces each capability in a field of its own:
+ * `Ask.acceptsDerived` and `Head.exact`. Such a peer may lack one for a while, until it has seen all its members. It
+ * reads the same fields from us, so every message still has them.
+ *
+ * A write is never changed to suit a peer. The page is withheld instead, which the peer cannot tell from a lost
+ * response, so its position stays and nothing is lost.
+ *
+ * @module
+ */
+import type { Row } from "./directory.ts";
+import type { Ask, Head, PageKey } from "./message.ts";
+import type { States } from "./states.ts";
+
+/** The version that this release sends. Versions only add fields, so a later one is accepted too. On the wire. */
+export const messageVersion = 2;
+
+/** The version of a message that has none. */
+const versionBefore = 1;
+
+/** A mark of a write, which the receiver must be able to store. */
+export type Capability = "isDerived" | "isExact";
+
+const descriptions: Readonly<Record<Capability, string>> = {
+  isDerived: "updates such as patches and appends",
+  isExact: "exact numbers",
+};
+
+/** Returns the capabilities that the sender of an ask lacks. */
+export function lackedBy(
+  { version = versionBefore, from, exact }: Head,
+  { acceptsDerived }: Ask,
+): readonly Capability[] {
+  if (version > versionBefore) return [];
+  return [
+    ...acceptsDerived ? [] : ["isDerived"] as const,
+    ...exact?.includes(from.identity) ? [] : ["isExact"] as const,
+  ];
+}
+
+/** Returns the first of some capabilities that a page needs. */
+export function neededBy(
+  keys: readonly PageKey[],
+  capabilities: readonly Capability[],
+): Capability | undefined {
+  return capabilities.find((mark) => keys.some(({ fresh }) => fresh.some((write) => write[mark])));
+}
+
+/** Explains a halt, with its remedy. In ASCII, because it is also sent to the peer. */
+export function haltDetail(name: string, capability: Capability): string {
+  return `Sending to ${name} is suspended until it can store ${descriptions[capability]}. ` +
+    `Upgrade all nodes of ${name} to release 0.6.0 or later, start them, and finalize the upgrade`;
+}
+
+/** Returns `Head.exact`. A peer of release 0.6.0 makes exact writes only once it lists all linked clusters. */
+export function exactIdentities({ directory, identity }: States): number[] {
+  return [identity, ...directory.exact ?? []];
+}
+
+/** Returns those of some identities that belong to the other clusters of a directory. */
+export function identitiesAmong(rows: readonly Row[], identities: readonly number[]): number[] {
+  return rows.slice(1).map(({ identity }) => identity).filter((one) => identities.includes(one));
+}
