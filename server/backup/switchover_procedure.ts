@@ -10,15 +10,18 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
+import type { Clock, Deadline } from "../../storage/env/mod.ts";
 import type { SwitchoverState } from "../../sharding/backup/mod.ts";
 import { encryptionQuery, encryptionWarnings, withoutEncryption } from "./bucket_encryption.ts";
 import {
+  olderSideError,
   type PrimaryStep,
   type ProbeStep,
+  type Side,
   type StandbyStep,
   SwitchoverError,
   type SwitchoverPeer,
+  switchoverProtocolMin,
   type SwitchoverStatus,
 } from "./switchover/switchover_steps.ts";
 
@@ -45,7 +48,7 @@ export interface SwitchoverPlan extends Pick<SwitchoverState, "id" | "successor"
   readonly standby: Party;
   /** How far an earlier run has come. */
   readonly progress: "new" | "begun" | "done";
-  /** URL of the standby's archive, unless the primary's release does not accept this field. */
+  /** URL of the standby's archive, if it has one. */
   readonly archive?: string;
   /** The primary can become a standby of its successor. */
   readonly rejoins: boolean;
@@ -67,14 +70,6 @@ export interface SwitchoverResult {
 }
 
 type ProbeResult = NonNullable<SwitchoverStatus["readiness"]>;
-
-const unprobed: ProbeResult = {
-  failures: [],
-  warnings: [
-    "a node runs a release before 0.5.0, so its access to the archive was not checked. " +
-    "As a primary, it applies only its own --archive and --backup-keep",
-  ],
-};
 
 /** Failures that another attempt may overcome. */
 const transientCodes: ReadonlySet<string> = new Set([
@@ -108,6 +103,8 @@ export class SwitchoverProcedure {
 
   /** Checks both clusters, and lets the standby catch up so that the pause is short. Changes nothing. */
   async plan(peer: SwitchoverPeer, successor: string): Promise<SwitchoverPlan> {
+    await this.#refuseOlder(this.#config.primary, "primary");
+    await this.#refuseOlder(peer, "standby");
     const from = await this.#status(this.#config.primary);
     const to = await this.#standbyStatus(peer, from);
     const primary = { peer: this.#config.primary, clusterId: from.clusterId };
@@ -119,7 +116,7 @@ export class SwitchoverProcedure {
       const message = `${from.isRehearsal ? "The cluster" : successor} is a failover rehearsal`;
       throw new SwitchoverError("rehearsal", `${message}, and cannot take part in a switchover`);
     }
-    const rejoins = whyNoRejoin(from, to) === undefined;
+    const rejoins = to.hasArchive;
     const earlier = withoutAborted(from.switchover);
     if (earlier !== undefined) {
       checkResumable(earlier, { to, successor });
@@ -127,20 +124,21 @@ export class SwitchoverProcedure {
       return { ...earlier, primary, standby, progress, rejoins, isReady: true, warnings: [] };
     }
     const timeline = followedTimeline(to, successor);
+    if (!to.keepsHistory) throw olderSideError("standby");
     if (from.requiresToken && !to.requiresToken) {
       const message = "The primary requires tokens, and the standby would serve anyone: " +
         "restart its nodes with --access-token-file";
       throw new SwitchoverError("no_root_token", message);
     }
-    const archive = from.archives && to.archives?.at(0);
+    const archive = to.archives.at(0);
     await this.#catchUp({ primary, standby, timeline });
     const probes = await Promise.all([
-      to.readiness === undefined ? unprobed : this.#probe(standby),
-      ...from.readiness === undefined || !rejoins ? [] : [this.#probe(primary, archive)],
+      this.#probe(standby),
+      ...rejoins ? [this.#probe(primary, archive)] : [],
     ]);
     return {
       // Each cluster ignores the IDs of its earlier switchovers, and their clocks may differ.
-      id: Math.max(from.nextId, (to.lastId ?? 0) + 1),
+      id: Math.max(from.nextId, to.lastId + 1),
       ...{ primary, standby, successor, timeline, rejoins, archive },
       progress: "new",
       isReady: probes.every(({ failures }) => failures.length === 0),
@@ -150,16 +148,18 @@ export class SwitchoverProcedure {
     };
   }
 
+  async #refuseOlder(peer: SwitchoverPeer, side: Side): Promise<void> {
+    const protocol = await this.#retry(
+      async (options) => await peer.protocol?.(options),
+      this.#config.signal,
+    );
+    if (protocol !== undefined && protocol < switchoverProtocolMin) throw olderSideError(side);
+  }
+
   /** Asks a cluster to test the permissions for its next role. */
   async #probe(party: Party, archive?: string): Promise<ProbeResult> {
-    try {
-      const { readiness } = await this.#run(party, { step: "probe", archive }, this.#config.signal);
-      return readiness ?? unprobed;
-    } catch (error) {
-      // During a rolling upgrade, the step may reach an older node than the request for the status did.
-      if (codeOf(error) === "invalid_request") return unprobed;
-      throw error;
-    }
+    const { readiness } = await this.#run(party, { step: "probe", archive }, this.#config.signal);
+    return readiness ?? { failures: [], warnings: [] };
   }
 
   /** Returns the status of the standby, once it has had time to follow a primary that was just promoted. */
@@ -168,7 +168,7 @@ export class SwitchoverProcedure {
     const endMs = clock.monotonicMs() + attemptMsMax;
     for (;; await clock.sleep(pollMsMax)) {
       const to = await this.#status(peer, signal);
-      if (from.standby?.state !== "promoted" || to.followsTimelines !== true) return to;
+      if (from.standby?.state !== "promoted") return to;
       const { timeline } = (to.standby?.state === "following" ? to.standby : to.switchover) ?? {};
       if (timeline !== from.standby.timeline || clock.monotonicMs() >= endMs) return to;
     }
@@ -272,11 +272,10 @@ export class SwitchoverProcedure {
     }
     const version = switchover.lastVersion;
     onProgress?.("the primary refuses writes, and has archived its last commit");
-    const { followsTimelines } = await this.#run(standby, { step: "wait", version }, signal);
+    await this.#run(standby, { step: "wait", version }, signal);
     const { versionCeiling } = await this.#run(primary, { step: "commit", id }, signal);
-    // Release 0.3.0 rejects unknown fields.
-    const added = followsTimelines && { timeline, versionCeiling: versionCeiling ?? 0 };
-    await this.#run(standby, { step: "promote", id, version, ...added }, signal);
+    const promote = { step: "promote", id, version, timeline } as const;
+    await this.#run(standby, { ...promote, versionCeiling: versionCeiling ?? 0 }, signal);
     onProgress?.("the standby has the last commit, and is being promoted");
     return version;
   }
@@ -355,10 +354,10 @@ export class SwitchoverProcedure {
   }
 
   /** Repeats a request after transient failures, for the time of one step. */
-  async #retry(
-    attempt: SwitchoverPeer["status"],
+  async #retry<Response>(
+    attempt: (options: Deadline) => Promise<Response>,
     signal: AbortSignal | undefined,
-  ): Promise<SwitchoverStatus> {
+  ): Promise<Response> {
     const { clock, timeoutMs } = this.#config;
     const endMs = clock.monotonicMs() + timeoutMs;
     for (;;) {
@@ -404,50 +403,28 @@ function followedTimeline({ standby, switchover }: SwitchoverStatus, url: string
   throw new SwitchoverError("no_standby", `${url} ${what}`);
 }
 
-/** Returns the reason why the primary will not become a standby of its successor. */
-function whyNoRejoin(primary: SwitchoverStatus, standby: SwitchoverStatus): string | undefined {
-  if (primary.followsTimelines !== true || standby.followsTimelines !== true) {
-    return `The ${primary.followsTimelines ? "standby" : "primary"} lacks peer protocol 17 ` +
-      "(release 0.4.0): upgrade it first, or create a new standby afterwards";
-  }
-  return standby.hasArchive
-    ? undefined
-    : "It becomes a standby once the new primary has an archive";
-}
-
 function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): string[] {
   const warnings: string[] = [];
-  // This applies only before release 0.5.0. Later standbys default to the archive that they followed.
   if (!standby.hasArchive) {
-    warnings.push("the standby has no --archive, so it will have no backups, and no standby");
-  }
-  const obstacle = whyNoRejoin(primary, standby);
-  if (obstacle !== undefined) warnings.push(`the old primary will stay read-only. ${obstacle}`);
-  else if (standby.requiresToken && !primary.requiresToken) {
+    warnings.push(
+      "the standby has no archive, so it will have no backups, and the old primary will stay read-only",
+    );
+  } else if (standby.requiresToken && !primary.requiresToken) {
     warnings.push("the old primary requires no token, and will serve the new one's data to anyone");
   }
-  const { archives = [] } = standby;
+  const { archives } = standby;
   const counterpartOf = (url: string): string | undefined =>
     archives.find((other) => withoutEncryption(other) === withoutEncryption(url));
-  // The standby of a primary before release 0.6.0 does not know its encryption.
-  for (const url of primary.archives ?? []) {
+  for (const url of primary.archives) {
     warnings.push(...encryptionWarnings(counterpartOf(url) ?? "", encryptionQuery(url)));
   }
-  if (archives.length > 0 && primary.archives?.some(counterpartOf) === false) {
+  if (archives.length > 0 && !primary.archives.some(counterpartOf)) {
     warnings.push(
       `the standby archives to ${
         archives[0]
       }: unless that is the followed archive under another URL, ` +
         "the followed archive ends at the switchover. The old primary must be able to read the new one, and " +
         "other standbys need a restart with it as their --follow",
-    );
-  }
-  if (primary.indexCount > 0 && standby.keepsHistory !== true) {
-    warnings.push("writes stay paused until the standby has built the indexes");
-  }
-  if (standby.keepsHistory !== true) {
-    warnings.push(
-      "a standby node before release 0.4.0 can apply a retried write twice: check that all are upgraded",
     );
   }
   if (primary.hasLinks) {

@@ -16,6 +16,6 @@ export {
   localPartitionNamed,
   partitionUnits,
 } from "../../storage/definitions.ts";
-export { SwitchoverError } from "../backup/switchover/switchover_steps.ts";
+export { olderSideError, SwitchoverError } from "../backup/switchover/switchover_steps.ts";
 export { LinkError } from "../links/link_admin.ts";
 export { distinctVersions, likelyVersions, meaningsOf } from "../../consensus/definitions.ts";

@@ -1,5 +1,5 @@
 /**
- * Reads the backup policy from an archive, for commands that run without a server.
+ * Reads the backup policy from an archive, where no archiver holds it.
  *
  * @module
  */
@@ -19,7 +19,14 @@ export async function readArchivedPolicy(
 ): Promise<BackupPolicy | undefined> {
   const name = timeline ?? (await listTimelineRecords(store)).at(0)?.name;
   if (name === undefined) return undefined;
-  const last = (await listConfigurations(store, `${name}/`)).at(-1);
-  const snapshot = last && await ifReadable(getMetadata<Configuration>(store, last.name));
-  return snapshot?.backupPolicy?.policy.inEffect;
+  return (await readLastSnapshot(store, name))?.backupPolicy?.policy.inEffect;
+}
+
+/** Returns the last configuration snapshot of a timeline, if it is readable. @throws {ArchiveError} */
+export async function readLastSnapshot(
+  store: ObjectStore,
+  timeline: string,
+): Promise<Configuration | undefined> {
+  const last = (await listConfigurations(store, `${timeline}/`)).at(-1);
+  return last && await ifReadable(getMetadata<Configuration>(store, last.name));
 }

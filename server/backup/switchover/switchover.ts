@@ -29,6 +29,8 @@ import {
 import type { ArchiveAdmin } from "../archiving/archives.ts";
 import { catchUp } from "../standby/shard_imports.ts";
 import type { PromotionReadiness } from "../readiness.ts";
+import { withCallTimeout } from "../abortable_store.ts";
+import { refuseOlderPrimary, refuseOlderStandby } from "./older_side.ts";
 import { Rejoin } from "./rejoin.ts";
 import type { Standby } from "../standby/standby.ts";
 import {
@@ -67,6 +69,8 @@ const settleMsMax = 1_000;
 const settleCheckMs = 2;
 /** The time limit for completing the archives that the standby does not follow. */
 const otherArchivesMsMax = 1_000;
+/** The time limit of each call that looks up the other cluster's release in the archive. */
+const lookupMsMax = 1_000;
 
 /** Runs the steps of a switchover on either side. */
 export class Switchover implements SwitchoverPeer {
@@ -86,13 +90,13 @@ export class Switchover implements SwitchoverPeer {
   }
 
   /** @throws {ShardError} */
-  async status(options: Deadline): Promise<Required<SwitchoverStatus>> {
+  async status(options: Deadline): Promise<SwitchoverStatus> {
     await this.#config.control.refreshAccess(options);
     return await this.#status();
   }
 
   /** @throws {SwitchoverError} @throws {ShardError} */
-  async run(step: SwitchoverStep, options: Deadline): Promise<Required<SwitchoverStatus>> {
+  async run(step: SwitchoverStep, options: Deadline): Promise<SwitchoverStatus> {
     await this.#config.control.refreshAccess(options);
     if (step.clusterId !== this.#state.clusterId) {
       const message = "Another cluster has responded: each list of URLs must name one cluster";
@@ -112,9 +116,11 @@ export class Switchover implements SwitchoverPeer {
     if (isCompleted) return;
     switch (step.step) {
       case "probe":
+        await this.#refuseOlderPrimary();
         return { readiness: await this.#probe(step.archive, options) };
       case "check":
         this.#checkPrimary();
+        await this.#refuseOlderStandby(step);
         return { archivedVersion: await this.#archive(step.timeline, options) };
       case "fence":
         return await this.#fence(step, options);
@@ -160,7 +166,7 @@ export class Switchover implements SwitchoverPeer {
     };
   }
 
-  async #status(): Promise<Required<SwitchoverStatus>> {
+  async #status(): Promise<SwitchoverStatus> {
     const { control, archives } = this.#config;
     const { hasRootToken, replica: { horizons: { catalog } } } = this.#node.config;
     const followed = replayOf(this.#state)?.from;
@@ -206,12 +212,32 @@ export class Switchover implements SwitchoverPeer {
     if (obstacle !== undefined) throw new SwitchoverError(obstacle.code, obstacle.reason);
   }
 
+  async #refuseOlderStandby(
+    successor: { readonly timeline: string; readonly standbyId?: string },
+  ): Promise<void> {
+    const { archives, clock, control } = this.#config;
+    const store = archives.store(this.#requireTimeline(successor.timeline).target);
+    if (store === undefined) return;
+    const options = { ...successor, nowMicros: control.nowMicros() };
+    await refuseOlderStandby(withCallTimeout(store, clock, lookupMsMax), options);
+  }
+
+  async #refuseOlderPrimary(): Promise<void> {
+    const replay = replayOf(this.#state);
+    if (replay === undefined) return;
+    const store = withCallTimeout(this.#node.storeOf(replay.from), this.#config.clock, lookupMsMax);
+    await refuseOlderPrimary(store, replay.past);
+  }
+
   /** Records the switchover, fences all shards, and archives the last commit. */
   async #fence(
     { id, successor, standbyId, timeline, archive }: Extract<PrimaryStep, { step: "fence" }>,
     options: Deadline,
   ): Promise<void> {
-    if (this.#state.switchover?.id !== id) this.#requireTimeline(timeline);
+    if (this.#state.switchover?.id !== id) {
+      await this.#refuseOlderStandby({ timeline, standbyId });
+      this.#requireTimeline(timeline);
+    }
     const target = { successor, standbyId, timeline, ...archive && { archive } };
     await this.#change({ id, phase: "fencing", target }, options);
     const begun = this.#state.switchover;
@@ -308,7 +334,10 @@ export class Switchover implements SwitchoverPeer {
     if (step.step === "cancel") {
       return await this.#commit({ kind: "takeover", step: "cancel", id: step.id }, options);
     }
-    if (step.step === "prepare") return await this.#checkIndexes(options);
+    if (step.step === "prepare") {
+      await this.#refuseOlderPrimary();
+      return await this.#checkIndexes(options);
+    }
     // The remaining step is `promote`.
     await this.#awaitReplay(step.version, options);
     const { id, timeline = standby.timeline, versionCeiling = 0 } = step;

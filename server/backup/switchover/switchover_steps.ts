@@ -16,7 +16,7 @@ export type PrimaryStep =
   | { readonly step: "fence"; readonly id: number } & SwitchoverTarget
   /** Records that the promotion is about to be requested, or has completed. */
   | { readonly step: "commit" | "finish"; readonly id: number }
-  /** Makes a demoted primary a standby now, instead of at its next poll. Known since release 0.4.0. */
+  /** Makes a demoted primary a standby now, instead of at its next poll. */
   | { readonly step: "rejoin" }
   /** Makes all shards accept writes again. */
   | { readonly step: "abort"; readonly id: number; readonly force: boolean };
@@ -32,14 +32,14 @@ export type StandbyStep =
     readonly step: "promote";
     readonly version: number;
     readonly id: number;
-    /** The primary's timeline, and its response to `commit`. Known since release 0.4.0. */
+    /** The primary's timeline, and its response to `commit`. */
     readonly timeline?: string;
     readonly versionCeiling?: number;
   }
   /** Rules out the promotion by this switchover, unless the cluster is promoted already. */
   | { readonly step: "cancel"; readonly id: number };
 
-/** Tests the permissions for the next role. Sent only to a cluster whose status has `readiness`. */
+/** Tests the permissions for the next role. */
 export interface ProbeStep {
   readonly step: "probe";
   /** Set for the primary: the URL of the archive that it will follow. */
@@ -71,33 +71,49 @@ export interface SwitchoverStatus {
   /** As a primary, the node would archive. */
   readonly hasArchive: boolean;
   readonly indexCount: number;
-  /** As a standby, the cluster keeps history and indexes. Absent before release 0.4.0. */
-  readonly keepsHistory?: boolean;
+  /** False only on release 0.6.0, while a member that may be older is unreachable. */
+  readonly keepsHistory: boolean;
   readonly hasLinks: boolean;
   /** The response to `check`: the archive has all writes up to this version. */
   readonly archivedVersion: number | null;
-  /** URLs of the archives that the cluster would write. This and later fields are absent before release 0.4.0. */
-  readonly archives?: readonly string[];
+  /** URLs of the archives that the cluster would write. */
+  readonly archives: readonly string[];
   /** The highest ID of a switchover in which the cluster has taken part. */
-  readonly lastId?: number;
-  /** All members support peer protocol 17. */
-  readonly followsTimelines?: boolean;
+  readonly lastId: number;
+  /** Always true. The command of release 0.6.0 reads it. */
+  readonly followsTimelines: boolean;
   /** The response to `commit`: the primary has issued no higher version. */
-  readonly versionCeiling?: number | null;
-  /** The response to `probe`, and otherwise null. Absent before release 0.5.0, as is `isRehearsal`. */
-  readonly readiness?: Readonly<Record<"failures" | "warnings", readonly string[]>> | null;
-  readonly isRehearsal?: boolean;
+  readonly versionCeiling: number | null;
+  /** The response to `probe`, and otherwise null. */
+  readonly readiness: Readonly<Record<"failures" | "warnings", readonly string[]>> | null;
+  readonly isRehearsal: boolean;
 }
 
 /** One of the two clusters. Failures have a `code`; a refusal is a {@linkcode SwitchoverError}. */
-export interface SwitchoverPeer<Status = SwitchoverStatus> {
-  /** Returns the current state. Both methods give up at a deadline on the caller's monotonic clock. */
-  status(options: { readonly deadlineMs: number }): Promise<Status>;
+export interface SwitchoverPeer {
+  /** Returns the current state. All methods give up at a deadline on the caller's monotonic clock. */
+  status(options: { readonly deadlineMs: number }): Promise<SwitchoverStatus>;
   /** Returns the state after the step. */
-  run(step: SwitchoverStep, options: { readonly deadlineMs: number }): Promise<Status>;
+  run(step: SwitchoverStep, options: { readonly deadlineMs: number }): Promise<SwitchoverStatus>;
+  /** Returns the lowest peer protocol among its reachable members. Absent for a cluster in this process. */
+  protocol?(options: { readonly deadlineMs: number }): Promise<number>;
 }
 
 /** A refusal of a step, or the failure of a switchover. */
 export class SwitchoverError extends CodedError {
   override readonly name = "SwitchoverError";
+}
+
+/** A cluster's role at the start of a switchover. */
+export type Side = "primary" | "standby";
+
+/** The lowest peer protocol that either cluster may use: that of release 0.6.0. */
+export const switchoverProtocolMin = 19;
+
+/** Returns the refusal of a cluster below that protocol, with its remedy. */
+export function olderSideError(side: Side): SwitchoverError {
+  const message =
+    `A switchover needs release 0.6.0 or later, with peer protocol ${switchoverProtocolMin}, ` +
+    `on all nodes of the ${side}: upgrade and start them, and run \`ankylo upgrade finalize\` there`;
+  return new SwitchoverError("older_version", message);
 }

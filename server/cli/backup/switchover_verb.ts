@@ -6,7 +6,7 @@
 import { type Command, Option } from "commander";
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import type { SwitchoverPeer } from "../../node/mod.ts";
-import { SwitchoverError } from "../../node/definitions.ts";
+import { olderSideError, SwitchoverError } from "../../node/definitions.ts";
 import { parseDurationMs } from "../../wire/durations.ts";
 import { timeText } from "../../wire/times.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -16,7 +16,7 @@ import type { ServerCalls } from "../support/server_calls.ts";
 import { onSignals } from "../support/signals.ts";
 import { clientOf, duration, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";
-import type { SwitchoverStatus } from "../support/responses.ts";
+import type { SwitchoverStatus, Upgrade } from "../support/responses.ts";
 
 interface SwitchoverOptions extends ServerVerbOptions {
   readonly to?: string;
@@ -149,20 +149,20 @@ function confirm(io: CliIo, { successor, isReady }: { successor: string; isReady
 /** Returns a cluster behind its HTTP API. */
 function peerAt(
   client: ServerCalls,
-  { clock, title }: { readonly clock: Clock; readonly title: string },
+  { clock, title }: { readonly clock: Clock; readonly title: "primary" | "standby" },
 ): SwitchoverPeer {
   // Each response of a fenced primary says that it is.
   client.onWarning = undefined;
-  const call = async (json: object | undefined, deadlineMs: number): Promise<SwitchoverStatus> => {
+  const call = async <Body>(
+    deadlineMs: number,
+    send: (request: { headers: Record<string, string>; signal: AbortSignal }) => Promise<Body>,
+  ): Promise<Body> => {
     const limitMs = Math.max(1, Math.ceil(deadlineMs - clock.monotonicMs()));
     const headers = { "ankylo-timeout": `${limitMs}ms` };
     const ending = new AbortController();
     const timer = clock.setTimer(limitMs + graceMs, () => ending.abort());
     try {
-      const request = { headers, signal: ending.signal };
-      return json === undefined
-        ? await client.json<SwitchoverStatus>(path, request)
-        : await client.json<SwitchoverStatus>(path, { ...request, method: "POST", json });
+      return await send({ headers, signal: ending.signal });
     } catch (cause) {
       if (ending.signal.aborted) {
         const message = `On the ${title}: Cannot reach ${
@@ -173,15 +173,23 @@ function peerAt(
       if (!(cause instanceof CliError)) throw cause;
       const problem = cause.cause as { status?: number; reason?: string } | undefined;
       const { status, reason = cause.code } = problem?.status === undefined ? {} : problem;
-      if (status !== 404) throw new SwitchoverError(reason, `On the ${title}: ${cause.message}`);
-      const message = `A switchover needs release 0.3.0 or later on the ${title}`;
-      throw new SwitchoverError("older_version", message, { cause });
+      // Every supported release has both routes.
+      if (status === 404) throw olderSideError(title);
+      throw new SwitchoverError(reason, `On the ${title}: ${cause.message}`);
     } finally {
       timer.cancel();
     }
   };
   return {
-    status: ({ deadlineMs }) => call(undefined, deadlineMs),
-    run: (json, { deadlineMs }) => call(json, deadlineMs),
+    status: ({ deadlineMs }) =>
+      call(deadlineMs, (request) => client.json<SwitchoverStatus>(path, request)),
+    run: (json, { deadlineMs }) =>
+      call(
+        deadlineMs,
+        (request) => client.json<SwitchoverStatus>(path, { ...request, method: "POST", json }),
+      ),
+    protocol: async ({ deadlineMs }) =>
+      (await call(deadlineMs, (request) => client.json<Upgrade>("/v1/admin/upgrade", request)))
+        .protocol,
   };
 }

@@ -99,12 +99,12 @@ const statusFields = {
   requiresToken: "boolean",
   hasArchive: described("boolean", "As a primary, the node would archive"),
   indexCount: "integer",
-  keepsHistory: described("boolean", "As a standby, the cluster keeps history and indexes"),
+  keepsHistory: described("boolean", "Always true; the CLI of release 0.6.0 reads it"),
   hasLinks: "boolean",
   archivedVersion: described("integer|null", "After `check`, the version that is archived"),
   archives: described(listSchema({ type: "string" }), "URLs of the node's archives"),
   lastId: described("integer", "Highest ID of a switchover in which it has taken part"),
-  followsTimelines: described("boolean", "All members support peer protocol 17"),
+  followsTimelines: described("boolean", "Always true; the CLI of release 0.6.0 reads it"),
   versionCeiling: described("integer|null", "After `commit`, a bound on all versions issued"),
   readiness: described(
     nullable(objectSchema("SwitchoverReadiness", {

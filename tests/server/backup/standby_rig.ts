@@ -42,7 +42,6 @@ export const faultPatterns: Readonly<Record<Fault, RegExp>> = {
 /** The settings of the members. */
 export interface RigOptions {
   readonly delayMs?: number;
-  readonly protocolVersion?: number;
   readonly power?: Power;
 }
 

@@ -31,8 +31,6 @@ export interface Layout {
   readonly archiveCount?: number;
   /** The nodes that are configured with the archives; all by default. */
   readonly archiving?: readonly string[];
-  /** Nodes that run the previous release. */
-  readonly older?: readonly string[];
   /** The time that each upload takes. */
   readonly putMs?: number;
 }
@@ -240,7 +238,7 @@ export class StoppingCluster {
   }
 
   async #open(name: string): Promise<void> {
-    const { names, joiners, shardCount, replicaCount, archiving, older } = this.#layout;
+    const { names, joiners, shardCount, replicaCount, archiving } = this.#layout;
     const flags = { keepMs: 1e9, keepFullCount: 1 };
     const archives = [...this.stores].map(([target, store]) => (
       { target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, flags }
@@ -251,7 +249,6 @@ export class StoppingCluster {
         ? { founders: foundersOf(names), shardCount, replicaCount }
         : { ...joiner, join: names[0] },
       archives: archiving?.includes(name) === false ? [] : archives,
-      protocolVersion: older?.includes(name) ? 15 : undefined,
       segmentSizeBytes: 262_144,
       logger: {
         log: (level, event, fields = {}) =>

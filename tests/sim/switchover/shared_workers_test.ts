@@ -91,8 +91,8 @@ Deno.test("workers that share takes run each job once through a split, a crash a
   }
 });
 
-for (const [protocolVersion, count, shardCount] of [[17, 5, 1], [17, 40, 1], [16, 40, 2]]) {
-  const name = `with protocol ${protocolVersion}, ${count} new jobs use ${shardCount} of 2 shards`;
+for (const count of [5, 40]) {
+  const name = `${count} new jobs use one of 2 shards`;
   Deno.test(`${name}, and a retry after a split reports their IDs`, { ignore: !isLongRun }, () => {
     const sites = new Sites(1);
     const clients = new SiteClients(sites);
@@ -100,7 +100,6 @@ for (const [protocolVersion, count, shardCount] of [[17, 5, 1], [17, 40, 1], [16
       const east = await sites.open("east", {
         nodeCount: 3,
         shardCount: 2,
-        protocolVersion,
         isArchiving: false,
       });
       await sites.clock.sleep(3_000);
@@ -116,7 +115,7 @@ for (const [protocolVersion, count, shardCount] of [[17, 5, 1], [17, 40, 1], [16
       };
       const ids = await send();
       const places = ids.map((id) => new ShardMap(2, { kind: "tag" }).shardOf(`q/${id}`));
-      equal(new Set(places).size, shardCount);
+      equal(new Set(places).size, 1);
       await split(sites, clients, places[0]);
       deepEqual(await send(), ids);
       const items = await clients.enter(() => clients.connect(urlsOf(east)).queue("q").peek());

@@ -124,16 +124,6 @@ Deno.test("Archiver removes what a job has left file by file, so that requests r
   deepEqual([removed, disk.list(scratch)], [[], []]);
 });
 
-Deno.test("Archiver waits with the first archive until no member would stop at it", async () => {
-  await using cluster = ArchivedCluster.closed(names);
-  const older = cluster.start([["c", undefined]], { protocolVersion: 4, isArchiving: false });
-  await Promise.all([older, cluster.start([["a", undefined], ["b", undefined]])]);
-  await cluster.run(30_000);
-  deepEqual(cluster.member("a").node.archives.states(), []);
-  await cluster.start([["c", cluster.kill("c")]]);
-  await cluster.shipping();
-});
-
 Deno.test("Archiver claims no place on a node that does not know the archive", async () => {
   await using cluster = await ArchivedCluster.open(["a"]);
   await cluster.shipping();

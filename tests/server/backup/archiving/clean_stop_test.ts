@@ -246,19 +246,17 @@ Deno.test(
 );
 
 Deno.test("a rolling restart waits for no archive, and fails no write", long, async () => {
-  for (const older of [[], ["b", "c"]]) {
-    for (const isStalled of [false, true]) {
-      const cluster = await StoppingCluster.open({ names: three, older });
-      cluster.store.isStalled = isStalled;
-      for (const name of three) {
-        cluster.write();
-        ok(await cluster.stop({ [name]: 100 }) < (isStalled ? 1_000 : 200));
-        await cluster.start([name]);
-        await cluster.run(1_000);
-      }
-      deepEqual([cluster.complaints, cluster.failures], [[], []]);
-      for (const name of three) cluster.kill(name);
+  for (const isStalled of [false, true]) {
+    const cluster = await StoppingCluster.open({ names: three });
+    cluster.store.isStalled = isStalled;
+    for (const name of three) {
+      cluster.write();
+      ok(await cluster.stop({ [name]: 100 }) < (isStalled ? 1_000 : 200));
+      await cluster.start([name]);
+      await cluster.run(1_000);
     }
+    deepEqual([cluster.complaints, cluster.failures], [[], []]);
+    for (const name of three) cluster.kill(name);
   }
 });
 
@@ -309,17 +307,12 @@ Deno.test("a stop pauses no writes once slow nodes have responded", long, async 
 });
 
 // Guarantee: BAK-9
-Deno.test("a stop warns that older members may take writes with them", long, async () => {
-  for (const older of [[], ["c"], ["b", "c"]]) {
-    const cluster = await StoppingCluster.open({ names: three, older, putMs: 300 });
-    cluster.write();
-    await cluster.stop({ a: 300, b: 300, c: 2_000 });
-    const isWarned = cluster.doubts.some(({ node, level, fields }) =>
-      node === "a" && level === "warn" && String(fields.reason).includes(older.join(", "))
-    );
-    equal(isWarned, older.length > 0);
-    if (older.length === 0) await cluster.checkComplete();
-  }
+Deno.test("a stop with one slow node completes the archive without a warning", long, async () => {
+  const cluster = await StoppingCluster.open({ names: three, putMs: 300 });
+  cluster.write();
+  await cluster.stop({ a: 300, b: 300, c: 2_000 });
+  deepEqual(cluster.doubts.filter(({ node, level }) => node === "a" && level === "warn"), []);
+  await cluster.checkComplete();
 });
 
 Deno.test("a node that has missed the last writes does not confirm the archive", long, async () => {

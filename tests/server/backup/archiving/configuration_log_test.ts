@@ -1,8 +1,9 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
+import { readLastSnapshot } from "../../../../server/backup/policy/archived_policy.ts";
 import { ConfigurationLog } from "../../../../server/backup/archiving/configuration_log.ts";
 import { emptyAccess } from "../../../../sharding/cluster/state/access_state.ts";
 import { listConfigurations, listRevocations } from "../../../../storage/mod.ts";
-import { ArchivedCluster, TestStore } from "../archive_fixture.ts";
+import { TestStore } from "../archive_fixture.ts";
 import { tokenOf } from "../configuration_fixture.ts";
 
 const settings = { autoReplaceAfterMs: 0 };
@@ -33,21 +34,11 @@ Deno.test("ConfigurationLog bounds its queue during an outage, and loses no revo
   deepEqual([listed.length, listed.at(-1)?.version], [64, 100e6]);
 });
 
-Deno.test("other members archive revocations while the archiver runs an older release", async () => {
-  const names = ["a", "b", "c"];
-  await using cluster = ArchivedCluster.closed(names);
-  await cluster.start(names.map((name) => [name, undefined]), { protocolVersion: 13 });
-  await cluster.shipping();
-  const token = tokenOf("a");
-  // A blocked archiver stands in for the older release: it writes no revocation.
-  cluster.store.beforePut = (name) => name.includes("/log/") ? new Promise(() => {}) : undefined;
-  await cluster.member().run({ kind: "access", change: { step: "create", token } });
-  await cluster.run(3_000);
-  cluster.store.isAway = true;
-  const change = { step: "revoke", id: token.id, withMade: false } as const;
-  await cluster.member().run({ kind: "access", change });
-  await cluster.run(2_000);
-  cluster.store.isAway = false;
-  await cluster.run(2_000);
-  deepEqual([...await listRevocations(cluster.store)], [token.id]);
+Deno.test("a snapshot names the features that a standby of release 0.6.0 must enable", async () => {
+  const log = new ConfigurationLog();
+  const store = new TestStore();
+  log.observe({ settings: { autoReplaceAfterMs: 0 } }, 1);
+  await log.write(store, { folder: "p/", from: 0, to: Infinity });
+  const snapshot = await readLastSnapshot(store, "p");
+  deepEqual(snapshot?.features, ["leases", "patches", "jobs", "jobReruns"]);
 });

@@ -39,7 +39,7 @@ const successors = {
   "shares the archive": {},
   "has no archive": { isArchiving: false },
   "has another archive": { archive: "s3://other" },
-  "is pinned to protocol 16": { protocolVersion: 16, nodeCount: 2 },
+  "has two nodes": { nodeCount: 2 },
 };
 for (const [name, west] of Object.entries(successors)) {
   // Guarantee: BAK-11
@@ -206,22 +206,6 @@ scenario("a node that was down does not fence a cluster that kept archiving", {
   await sites.until(() => reportsRival(east), 10_000);
 });
 
-scenario("a primary that is pinned to protocol 16 fences itself, and keeps its override", {
-  east: { protocolVersion: 16, nodeCount: 2 },
-}, async ({ sites, east, west }) => {
-  await whileDown(east, () => promote(west));
-  deepEqual(await writeEverywhere(east), ["read_only"]);
-  ok(await east.call(({ fencing }) => Promise.resolve(fencing.view.isLocal)));
-  for (const { node, clock } of east.members.values()) {
-    await node.fencing.override({ deadlineMs: clock.monotonicMs() + 5_000 });
-  }
-  equal(await write(east), "committed");
-  await sites.clock.sleep(90_000);
-  east.configure({ protocolVersion: undefined });
-  await east.restart(100);
-  deepEqual(await writeEverywhere(east), ["committed"]);
-});
-
 scenario("a failover during a switchover fences the primary", {}, async (pair) => {
   await pair.stopBefore("commit");
   await whileDown(pair.east, () => promote(pair.west));
@@ -335,13 +319,6 @@ scenario(
     await rejects(promote(west, { rehearsal: true }), /real promotion/);
   },
 );
-
-scenario("a rehearsal is refused while a member could ignore it", {
-  west: { protocolVersion: 16, nodeCount: 2 },
-}, async ({ west }) => {
-  await rejects(promote(west, { rehearsal: true }), /older_version/);
-  equal(await write(west), "standby");
-});
 
 scenario(
   "a client that lists a returning primary first uses its successor",

@@ -37,12 +37,11 @@ Deno.test("a node that knows a leader but lags behind it checks only the current
 // Guarantee: BAK-11
 Deno.test("a node without the archive waits for a silent peer, unless another has checked", async () => {
   const cases = [
-    { other: null, protocol: 18, isDone: false },
-    { other: false, protocol: 18, isDone: true },
-    { other: null, protocol: 17, isDone: true },
-    { other: true, protocol: 17, isDone: false },
+    { other: null, isDone: false },
+    { other: false, isDone: true },
+    { other: true, isDone: false },
   ];
-  for (const { other, protocol, isDone } of cases) {
+  for (const { other, isDone } of cases) {
     const scheduler = new Scheduler();
     const members = [2, 3].map((nodeId) => ({ nodeId, role: "data" }));
     let isConnected = true;
@@ -54,7 +53,7 @@ Deno.test("a node without the archive waits for a silent peer, unless another ha
         atNode: (nodeId: number) =>
           nodeId === 2 ? Promise.reject(new Error("No response")) : Promise.resolve(other),
       },
-      channel: { isConnected: () => isConnected, protocolOf: () => protocol },
+      channel: { isConnected: () => isConnected },
       identity: { nodeId: 1 },
       metaGroup: { leaderId: 1 },
       machine: { state: { archives: [{ target: "s3://backup" }], members } },
@@ -64,7 +63,7 @@ Deno.test("a node without the archive waits for a silent peer, unless another ha
     } as unknown as StartupCheckConfig);
     check.start();
     await scheduler.run(30_000);
-    deepEqual(check.isDone, isDone, `${other} with protocol ${protocol}`);
+    deepEqual(check.isDone, isDone, String(other));
     isConnected = false;
     await scheduler.run(1_000);
     deepEqual(check.isDone, true);
@@ -102,7 +101,7 @@ Deno.test("a peer without a leader checks only if its state matches the caller's
         handle() {},
         atNode: (_: number, call: { question: unknown }) => respond(call.question),
       },
-      channel: { isConnected: () => true, protocolOf: () => 18 },
+      channel: { isConnected: () => true },
       identity: { nodeId: 1 },
       metaGroup: { leaderId: 1 },
       machine: { state: { archives: [{ target }], members: [{ nodeId: 2, role: "data" }] } },

@@ -76,28 +76,22 @@ scenario(
   },
 );
 
-for (const protocolVersion of [undefined, 18]) {
-  const label = protocolVersion === undefined ? "" : ` with protocol ${protocolVersion}`;
-  scenario(
-    `repeated recoveries${label} keep the window, and a standby of the first timeline fences`,
-    {
-      east: { protocolVersion, backupFlags: { keepMs: yearMs } },
-    },
-    async ({ sites, east, west }) => {
-      let site = east;
-      for (let count = 0; count < 3; count++) {
-        site = await recover(sites, site, { protocolVersion, isPinned: protocolVersion === 18 });
-        await settledTimeline(sites, site);
-        equal((await policyOf(site)).values.keepMs, yearMs);
-      }
-      await assertQuiet(sites, site);
-      await whileDown(site, () => promote(west, { force: true }));
-      equal(await write(site), "read_only");
-      equal(site.members.get("east0")?.node.fencing.view.isLocal, protocolVersion === 18);
-      deepEqual(await exported(site), ["k=2"]);
-    },
-  );
-}
+scenario(
+  "repeated recoveries keep the window, and a standby of the first timeline fences",
+  { east: { backupFlags: { keepMs: yearMs } } },
+  async ({ sites, east, west }) => {
+    let site = east;
+    for (let count = 0; count < 3; count++) {
+      site = await recover(sites, site);
+      await settledTimeline(sites, site);
+      equal((await policyOf(site)).values.keepMs, yearMs);
+    }
+    await assertQuiet(sites, site);
+    await whileDown(site, () => promote(west, { force: true }));
+    equal(await write(site), "read_only");
+    deepEqual(await exported(site), ["k=2"]);
+  },
+);
 
 scenario("a survivor takes a longer window that it has missed, and expires its past", {
   east: { nodeCount: 3, backupFlags: {} },

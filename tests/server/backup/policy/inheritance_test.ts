@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import {
   inheritedSettings,
   initialPolicy,
@@ -180,10 +180,9 @@ scenario(
   },
 );
 
-scenario("the policy outlasts its flag and its archiver, and only protocol 18 can change it", {
-  east: { ...keepsYear, nodeCount: 3, protocolVersion: 17 },
+scenario("the policy outlasts its flag and its archiver", {
+  east: { ...keepsYear, nodeCount: 3 },
 }, async ({ east }) => {
-  await rejects(setPolicy(east, { keepMs: 0 }), /Cannot change the backup policy until/);
   east.configure(noFlags);
   await east.restart(0);
   equal((await policyOf(east)).values.keepMs, yearMs);

@@ -33,7 +33,7 @@ import {
   paused,
   protect,
 } from "../declared_history.ts";
-import { LinkedHistory, setLinks, treesOf } from "../linked_history.ts";
+import { LinkedHistory, treesOf } from "../linked_history.ts";
 import {
   foundersOf,
   type Power,
@@ -277,7 +277,7 @@ type BareConfig = Partial<ReplayContext> & Pick<ReplayContext, "store" | "scratc
 
 const bareState = { from: url, past: folder.slice(0, -1), delayMs: 0, isEnding: false, until: 400 };
 
-/** Returns the context of the second worker of some shards, in a cluster without optional features. */
+/** Returns the context of the second worker of some shards. */
 function bareContext(
   shards: readonly BareShard[],
   { onImport, committed = [], ...given }: BareConfig,
@@ -285,8 +285,6 @@ function bareContext(
   const node = {
     replay: bareState satisfies StandbyState,
     config: { identity: { clusterId: "ab" } },
-    features: { isInUse: () => false, isAvailable: () => false },
-    tryEnable: () => Promise.resolve(false),
     commit: (command: MetaCommand) => Promise.resolve(void committed.push(command)),
   };
   return {
@@ -442,7 +440,6 @@ function openBeside(
     readonly image?: ReturnType<SimMember["kill"]>;
     readonly isStandby?: boolean;
     readonly shardCount?: number;
-    readonly protocolVersion?: number;
     readonly segmentSizeBytes?: number;
     readonly archives?: readonly ArchiveTarget[];
   } = {},
@@ -559,19 +556,6 @@ Deno.test("ArchiveFollower ends a restore with whole indexes, and with rules tha
     match(String(await ended(one)), /an archive; old partitions of "e\/" stay .* 36500d$/);
   }
   await scheduler.until(hasMoment(node, paused(history.at(until))));
-  for (const one of members) one.kill();
-});
-
-Deno.test("ArchiveFollower brings no catalog to a member that runs an older version", async () => {
-  await using cluster = await protect(await ArchivedCluster.open());
-  await new DeclaredHistory(cluster, 1).declare({ action: "drop", prefix: "e/" });
-  await cluster.run(3_000);
-  const members = await openBeside(cluster, { names: ["s", "t"], protocolVersion: 10 });
-  const [member] = members;
-  await cluster.run(3_000);
-  const view = await member.scheduler.until(standbyOf(member).view(member.soon));
-  match(String(view?.waiting), /runs an older version/);
-  equal(view?.position, 0);
   for (const one of members) one.kill();
 });
 
@@ -692,17 +676,4 @@ Deno.test("ArchiveFollower renews no linked key", async () => {
   deepEqual(linked, others);
   notEqual(unlinked, then);
   member.kill();
-});
-
-Deno.test("ArchiveFollower brings no links to a member that runs an older version", async () => {
-  await using cluster = await protect(await ArchivedCluster.open());
-  await commit(cluster, setLinks());
-  await cluster.run(3_000);
-  const members = await openBeside(cluster, { names: ["s", "t"], protocolVersion: 11 });
-  const [member] = members;
-  await cluster.run(3_000);
-  const view = await member.scheduler.until(standbyOf(member).view(member.soon));
-  match(String(view?.waiting), /does not support links/);
-  equal(view?.position, 0);
-  for (const one of members) one.kill();
 });

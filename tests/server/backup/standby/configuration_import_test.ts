@@ -6,7 +6,6 @@ import {
   readConfiguration,
 } from "../../../../server/backup/restore/archived_configuration.ts";
 import type { AccessChange } from "../../../../sharding/cluster/state/access_state.ts";
-import { MetaMachine } from "../../../../sharding/cluster/directory/meta_machine.ts";
 import { timelineNames, versionMax } from "../../../../storage/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { MemoryHub } from "../../../consensus/memory_transport.ts";
@@ -40,20 +39,13 @@ async function openPrimary(): Promise<ArchivedCluster> {
 /** Starts another cluster; with `delayMs` as a standby. */
 async function openOther(
   { world, store }: ArchivedCluster,
-  { delayMs, hasRootToken = true, protocolVersion }: {
-    delayMs?: number;
-    hasRootToken?: boolean;
-    protocolVersion?: number;
-  },
+  { delayMs, hasRootToken = true }: { delayMs?: number; hasRootToken?: boolean },
 ): Promise<SimMember> {
-  const names = (protocolVersion === undefined ? ["s"] : ["s", "t"]).map((name) =>
-    name + world.startCount
-  );
+  const name = `s${world.startCount}`;
   const follow = delayMs === undefined ? undefined : { url: target, delayMs };
   const standby = { openArchive: () => Promise.resolve({ store }), follow, hasRootToken };
-  const given = { founders: foundersOf(names), standby, protocolVersion };
-  const opening = names.map((name) => SimMember.open(world, name, undefined, given));
-  return (await world.scheduler.until(Promise.all(opening)))[0];
+  const given = { founders: foundersOf([name]), standby };
+  return await world.scheduler.until(SimMember.open(world, name, undefined, given));
 }
 
 async function report(member: SimMember, promotionNumber?: number): Promise<string> {
@@ -122,16 +114,12 @@ Deno.test("a restore into a cluster takes tokens only on request, and none that 
   }
 });
 
-Deno.test("a standby takes no token without a root token, and nothing with an older member", async () => {
+Deno.test("a standby takes no token without a root token", async () => {
   await using primary = await openPrimary();
   const open = await openOther(primary, { delayMs: 0, hasRootToken: false });
-  const older = await openOther(primary, { delayMs: 0, protocolVersion: 13 });
   await primary.run(4_000);
   match(await promote(open), /^API tokens a, b, c: .*locked out/);
   deepEqual([open.node.cluster.access.isClosed, open.node.cluster.access.quotas], [false, quotas]);
-  // The first promotion has begun a newer timeline.
-  match(await promote(older, { force: true }), /a member ran an older version/);
-  deepEqual(older.node.cluster.access.quotas, []);
 });
 
 Deno.test("a promotion reports, and does not apply, the pending log of disks that were rolled back", async () => {
@@ -149,41 +137,32 @@ Deno.test("a promotion reports, and does not apply, the pending log of disks tha
   deepEqual([await standby.text("k"), await standby.text("other")], ["original", undefined]);
 });
 
-Deno.test("a promotion or restore with an older member down brings the configuration in commands that it knows", async () => {
+Deno.test("a promotion or restore with a member down brings the configuration", async () => {
   await using primary = await openPrimary();
   const { store } = primary;
-  const { apply } = MetaMachine.prototype;
-  using cleanup = new DisposableStack();
-  cleanup.defer(() => void (MetaMachine.prototype.apply = apply));
-  let hasImport = false;
-  MetaMachine.prototype.apply = function (entry) {
-    hasImport ||= new TextDecoder().decode(entry.payload).includes('"kind":"import"');
-    return apply.call(this, entry);
-  };
   for (const until of [versionMax, undefined]) {
     // A shared hub would confuse the node ids of different clusters on a disconnect.
     const world = { ...primary.world, hub: new MemoryHub(primary.world.hub.clock, { delayMs: 1 }) };
     const names = ["s", "t", "u"];
     const standby = { openArchive: () => Promise.resolve({ store }), hasRootToken: true };
     const given = { founders: foundersOf(names), standby };
-    const old = { ...given, protocolVersion: 13 };
-    const [member, , older] = await world.scheduler.until(Promise.all(
-      names.map((name, at) => SimMember.open(world, name, undefined, at === 2 ? old : given)),
+    const [member, , absent] = await world.scheduler.until(Promise.all(
+      names.map((name) => SimMember.open(world, name, undefined, given)),
     ));
     await primary.run(1_500);
-    const image = older.kill();
+    const image = absent.kill();
     await primary.run(2_000);
     const request = { from: target, until, withTokens: until !== undefined };
     done(await world.scheduler.until(standbyOf(member).follow(request, member.soon)));
     await primary.run(3_000);
     equal(await (until === undefined ? promote(member) : report(member)), neverArchived);
-    const back = await world.scheduler.until(SimMember.open(world, names[2], image, old));
+    const back = await world.scheduler.until(SimMember.open(world, names[2], image, given));
     await primary.run(2_000);
     for (const { node: { cluster }, soon } of [member, back]) {
       deepEqual([digestsOf(cluster.access), cluster.access.quotas], [["a1", "b1", "c1"], quotas]);
       equal((await world.scheduler.until(cluster.view(soon))).settings.splitSizeBytes, 2 ** 40);
     }
-    deepEqual([hasImport, back.fatal], [false, []]);
+    deepEqual(back.fatal, []);
   }
 });
 
@@ -267,14 +246,12 @@ Deno.test("standbys and restored directories take the naming key of the archive"
   const record = ({ scheduler, node, soon }: SimMember, secret: string) =>
     scheduler.until(node.cluster.recordNamingKey(namingKeyOf(secret), soon));
   const standby = await openOther(primary, { delayMs: 0 });
-  const older = await openOther(primary, { delayMs: 0, protocolVersion: 16 });
   await record(standby, "standby");
   equal(standby.node.cluster.namingKey, namingKeyOf("standby"));
   for (const secret of ["first", "second"]) await record(primary.member(), secret);
   await primary.run(15_000);
   await record(standby, "standby");
   equal(standby.node.cluster.namingKey, namingKeyOf("first"));
-  equal(older.node.cluster.namingKey, undefined);
 
   const { store, world: { scheduler } } = primary;
   const [timeline] = await scheduler.until(timelineNames(store));
@@ -285,5 +262,4 @@ Deno.test("standbys and restored directories take the naming key of the archive"
     restoredMetaState("", { windowEnd: 0, atMicros: 0 }, archived).namingKey,
     namingKeyOf("first"),
   );
-  match(await promote(older, { force: true }), /the IDs of unnamed tokens: .* older version/);
 });

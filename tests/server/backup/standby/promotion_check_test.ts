@@ -67,7 +67,7 @@ Deno.test("a promotion reports a single change of any kind exactly if it stops b
             store,
             scratch,
             clock,
-            node: { storeOf: () => store, features: { isAvailable: () => true } },
+            node: { storeOf: () => store },
           },
           standby: { past, isPaused: true, pendingLog: undefined, until: undefined },
           replayed: { position, target: position },

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, notEqual, ok, rejects } from "node:assert/strict";
 import type { Client } from "../../../../client/mod.ts";
 import { coverageKey, decodeCoverage } from "../../../../server/backup/record_coverage.ts";
+import { ShardImports } from "../../../../server/backup/standby/shard_imports.ts";
 import {
   fetchSegment,
   listLogAfter,
@@ -298,7 +299,7 @@ for (const [source, prepare] of Object.entries(sources)) {
     await sites.clock.sleep(3_000);
     await sources["a full backup"](pair);
     const [applied, unapplied] = [await app.add("a"), await app.add("b", { isApplied: false })];
-    // These take two batch commands, once the first batch has enabled them.
+    // These take two batch commands.
     const batch = await app.inDoubt(async (db, arm) => {
       const addAll = (): Promise<number[]> =>
         Promise.all(Array.from({ length: 70 }, (_, at) => db.add(`c${at}`, 1, { field: "n" })));
@@ -319,27 +320,31 @@ for (const [source, prepare] of Object.entries(sources)) {
   });
 }
 
-withApplication("batch records end the coverage for older standbys only", {}, async (app, pair) => {
-  const db = app.connect();
-  const coverageOfNextSegment = async (): Promise<{ older: boolean; current: boolean }> => {
-    await db.add("n", 1);
-    await pair.sites.clock.sleep(3_000);
-    const archive = await archiveOf(pair);
-    const [segment] = (await listLogAfter(archive, 0)).segments.toSorted((a, b) => b.to - a.to);
-    const { from, to } = segment;
-    using fetched = await fetchSegment(segment, archive);
-    using merge = await mergeIdempotencyRecords([{ fetched, after: from, to }], archive);
-    const { cursor } = merge;
-    ok(cursor !== undefined && cursor.key === coverageKey);
-    const bytes = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
-    // This is how releases 0.4.0 and 0.5.0 decode it.
-    const older = JSON.parse(new TextDecoder().decode(bytes));
-    return { older: older.from < to, current: decodeCoverage(bytes).from === from };
-  };
-  deepEqual(await coverageOfNextSegment(), { older: true, current: true });
-  await Promise.all([..."abc"].map((key) => db.add(key, 1)));
-  deepEqual(await coverageOfNextSegment(), { older: false, current: true });
-});
+withApplication(
+  "a segment covers no record for a standby before release 0.6.0",
+  {},
+  async (app, pair) => {
+    const db = app.connect();
+    const coverageOfNextSegment = async (): Promise<{ older: boolean; current: boolean }> => {
+      await db.add("n", 1);
+      await pair.sites.clock.sleep(3_000);
+      const archive = await archiveOf(pair);
+      const [segment] = (await listLogAfter(archive, 0)).segments.toSorted((a, b) => b.to - a.to);
+      const { from, to } = segment;
+      using fetched = await fetchSegment(segment, archive);
+      using merge = await mergeIdempotencyRecords([{ fetched, after: from, to }], archive);
+      const { cursor } = merge;
+      ok(cursor !== undefined && cursor.key === coverageKey);
+      const bytes = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
+      // This is how releases 0.4.0 and 0.5.0 decode it.
+      const older = JSON.parse(new TextDecoder().decode(bytes));
+      return { older: older.from < to, current: decodeCoverage(bytes).from === from };
+    };
+    deepEqual(await coverageOfNextSegment(), { older: false, current: true });
+    await Promise.all([..."abc"].map((key) => db.add(key, 1)));
+    deepEqual(await coverageOfNextSegment(), { older: false, current: true });
+  },
+);
 
 withApplication("a pending log carries the records", {}, async (app, pair) => {
   await pair.east.restart(100);
@@ -352,21 +357,34 @@ withApplication("a pending log carries the records", {}, async (app, pair) => {
   equal(await result, 1);
 });
 
+/** Makes standbys import no idempotency record, as before release 0.4.0. */
+function withoutRecords(): DisposableStack {
+  const { add } = ShardImports.prototype;
+  ShardImports.prototype.add = function (write, indexCount) {
+    return write.entry?.startsWith(coverageKey)
+      ? Promise.resolve()
+      : add.call(this, write, indexCount);
+  };
+  const undo = new DisposableStack();
+  undo.defer(() => void (ShardImports.prototype.add = add));
+  return undo;
+}
+
 for (const waitMs of [3_000, 700_000]) {
   const name = `a standby that was upgraded ${
     waitMs < 600_000 ? "just" : "long"
   } before a switchover`;
   const isRecent = waitMs < 600_000;
   withApplication(`${name} ${isRecent ? "begins a new" : "keeps the"} scope`, {
-    west: { nodeCount: 2, protocolVersion: 16 },
+    west: { nodeCount: 2 },
     isLong: true,
   }, async (app, pair) => {
     const { sites, east, west } = pair;
-    match((await pair.procedure().plan(west.peer, "http://west")).warnings.join(), /twice/);
+    using olderRelease = withoutRecords();
     const scope = await app.scopeOf(east);
     const { result } = await app.add("n");
     await sites.clock.sleep(3_000);
-    west.configure({ protocolVersion: undefined });
+    olderRelease.dispose();
     await west.restart(100);
     await sites.clock.sleep(5_000);
     await sites.clock.sleep(waitMs);
@@ -399,14 +417,15 @@ withApplication("a plain HTTP client restricts a write to a retry scope", {}, as
   equal((await put(west, "2", next)).code, undefined);
 });
 
-for (const protocolVersion of [undefined, 16]) {
-  const name = `a switchover ${protocolVersion ? "without" : "with"} records`;
+for (const hasRecords of [true, false]) {
+  const name = `a switchover ${hasRecords ? "with" : "without"} records`;
   withApplication(`${name} neither fails, repeats nor reorders the writes of a batch`, {
     east: { nodeCount: 3, shardCount: 2 },
-    west: { nodeCount: 2, protocolVersion },
+    west: { nodeCount: 2 },
     isLong: true,
   }, async (app, pair) => {
     const { sites, east, west } = pair;
+    using _olderRelease = hasRecords ? undefined : withoutRecords();
     let isOver = false;
     const loops = Array.from({ length: 6 }, async (_, client) => {
       const db = app.clients.connect(urlsOf(east, west));

@@ -26,7 +26,8 @@ Deno.test("time spent behind the archive's end does not shorten a promotion's ma
     clock: new SimClock(scheduler),
     signal: new AbortController().signal,
     source: {},
-    node: { config: { identity: {} }, features: { isInUse: () => false }, tryEnable: () => false },
+    node: { config: { identity: { clusterId: "ab" } }, commit() {} },
+    data: { get() {} },
   } as unknown as ReplayContext;
   const release = new ShardRelease(context, imports as unknown as ShardImports);
   await rejects(release.run(start), /election/);

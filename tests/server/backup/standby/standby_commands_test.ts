@@ -133,29 +133,26 @@ Deno.test(
   },
 );
 
-Deno.test("a longer delay binds the restarted worker although it cannot be committed", async () => {
-  const rig = await StandbyRig.open(["a"], { protocolVersion: 15 });
+Deno.test("a longer delay binds the restarted worker before it has replayed anything", async () => {
+  const rig = await StandbyRig.open();
   const { position } = rig;
   await rig.pairs.log(5);
-  await rig.restart(0, { protocolVersion: 15, delayMs: 3_600_000 });
+  await rig.restart(0, { delayMs: 3_600_000 });
   await rig.run(3_000);
   equal(rig.position, position);
 });
 
 Deno.test(
-  "with an older member a promotion is still checked, but has no target or pause",
+  "a promotion that an earlier release has requested without a decision reports its loss",
   slow,
   async () => {
-    const rig = await StandbyRig.open(["a", "b"], { protocolVersion: 15 });
-    await rig.restart(0);
-    await rig.run(3_000);
-    await rejects(rig.pause(), /older_version/);
-    match(refusal(await rig.request({ to: { micros: rig.position } })), /^older_version/);
+    const rig = await StandbyRig.open(["a", "b"]);
     rig.fault = () => "corrupt";
     await rig.archiveTwo();
-    match(refusal(await rig.request()), /^writes_left_behind/);
-    const outcome = await rig.request({ force: true });
-    equal(outcome.number, undefined);
+    const command = { kind: "standby", change: { step: "promote" } } as const;
+    const outcome = await rig.world.scheduler.until(
+      standbyOf(rig.first).node.propose(command, rig.first.soon),
+    );
     match(lostIn(await rig.ended(outcome)), faultPatterns.corrupt);
   },
 );

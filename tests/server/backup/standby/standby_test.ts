@@ -269,23 +269,6 @@ Deno.test("Standby removes the pieces that its node had when it lost its power",
   member.kill();
 });
 
-Deno.test("Standby.follow() renews no time to live beside a member that would not", async () => {
-  const pairs = await PairArchive.begun();
-  const world = simWorld();
-  const given = { founders: foundersOf(["a", "b"]), standby: pairs.opening };
-  const [member] = await world.scheduler.until(Promise.all([
-    SimMember.open(world, "a", undefined, given),
-    SimMember.open(world, "b", undefined, { ...given, protocolVersion: 7 }),
-  ]));
-  const follow = (renewsTtl: boolean) =>
-    world.scheduler.until(
-      standbyOf(member).follow({ from: url, until: versionMax, renewsTtl }, member.soon),
-    );
-  const refused = await follow(true);
-  equal(refused.isDone || refused.code, "older_version");
-  done(await follow(false));
-});
-
 Deno.test("Standby.follow() does not choose between unrelated timelines", async () => {
   const pairs = await PairArchive.begun();
   const [empty, name] = [new HandArchive(), "20261224T000000-00000002"];

@@ -50,7 +50,7 @@ for (const clockAheadMs of [-40_000, 40_000]) {
 
 const outliving = {
   "whose clock is behind": { west: { clockAheadMs: 40_000 } },
-  "with peer protocol 16": { east: { nodeCount: 2, protocolVersion: 16 } },
+  "of two nodes": { east: { nodeCount: 2 } },
 };
 for (const [title, options] of Object.entries(outliving)) {
   scenario(`a standby stays with a running primary ${title}`, {

@@ -224,19 +224,6 @@ scenario("a primary rejoins once it can read the archive that its successor has 
   await assertFollow(sites, [west, east], 120_000);
 });
 
-for (const [side, title] of [["east", "primary"], ["west", "standby"]]) {
-  scenario(`with an older ${title}, the old primary stays read-only`, {
-    [side]: { nodeCount: 2, protocolVersion: 16 },
-    isLong: true,
-  }, async (pair) => {
-    const { warnings } = await pair.procedure().plan(pair.west.peer, "http://west");
-    match(warnings.join(), new RegExp(`The ${title} lacks peer protocol 17`));
-    equal((await pair.switchOver()).hasRejoined, false);
-    await pair.sites.clock.sleep(5_000);
-    deepEqual([await write(pair.east), await write(pair.west)], ["read_only", "committed"]);
-  });
-}
-
 scenario(
   "backups and expiry resume after a long idle time as a standby",
   { isLong: true },

@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { ShardImports } from "../../../../server/backup/standby/shard_imports.ts";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
 import type { Random } from "../../../../storage/env/mod.ts";
 import { type Site, Sites } from "../../../sim/switchover/sites.ts";
@@ -114,17 +115,23 @@ Deno.test("a watch from before the standby's backup is reset", async () => {
 Deno.test("an upgraded standby builds its indexes, and has the events since its upgrade", async () => {
   const sites = new Sites(1);
   await sites.run(async () => {
+    // Before release 0.4.0, a standby kept no history.
+    const { enableHistory } = ShardImports.prototype;
+    using olderRelease = new DisposableStack();
+    olderRelease.defer(() => void (ShardImports.prototype.enableHistory = enableHistory));
+    ShardImports.prototype.enableHistory = () => Promise.resolve();
     const { east, west, start } = await openPair(sites, {
-      west: { nodeCount: 3, shardCount: 2, protocolVersion: 16 },
+      west: { nodeCount: 3, shardCount: 2 },
     });
     await commit(east, createIndex("u/", "mail", true));
     await commit(east, putJson("u/1", { mail: 1 }));
     await sites.clock.sleep(5_000);
     const { indexes } = await west.insist(({ database }, options) => database.catalog(options));
     deepEqual(indexes.map(({ wholeVersion }) => wholeVersion), [0]);
+    olderRelease.dispose();
     for (const name of west.names) {
       west.kill(name);
-      await west.start(name, { protocolVersion: undefined });
+      await west.start(name);
     }
     await checkIndexes(sites, west, ["mail"]);
     const end = await commit(east, putJson("u/2", { mail: 2 }));

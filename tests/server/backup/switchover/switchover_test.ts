@@ -218,16 +218,6 @@ scenario("a switchover says why it waits after a restart", { isLong: true }, asy
   await pair.switchOver();
 });
 
-for (const side of ["east", "west"]) {
-  scenario(`a switchover waits for the upgrade of ${side}`, {
-    [side]: { nodeCount: 2, protocolVersion: 15 },
-    isLong: true,
-  }, async (pair) => {
-    await rejects(pair.switchOver(), { code: "older_version" });
-    equal(await write(pair.east), "committed");
-  });
-}
-
 scenario("a primary with a full disk can switch over", { isLong: true }, async (pair) => {
   const { east, west } = pair;
   const { disk } = east.members.get("east0") ?? fail();
