@@ -114,7 +114,7 @@ export class PrimarySearch {
     return this.#urls.every((url) => reached.includes(url) || this.#isPeerOf(reached, url));
   }
 
-  /** A node of an older release states no role, and counts as a primary. */
+  /** A primary states no role. */
   async #probe(url: string, signal: AbortSignal): Promise<"primary" | "secondary" | undefined> {
     const fetch = this.#options.fetch ?? defaultFetch;
     const secret = await tokenOf(this.#options, { endsAt: Infinity, signal });

@@ -3,7 +3,7 @@
  *
  * Each attempt names a retry scope. A cluster in another scope returns the recorded result if it has one, and otherwise
  * refuses. The write then moves to that scope only if no earlier attempt is in doubt. A write that knows no scope asks
- * for one, and is not executed until it names it. Servers before 0.4.0 ignore both.
+ * for one, and is not executed until it names it.
  *
  * @module
  */
@@ -18,8 +18,6 @@ interface StatedScope {
   readonly id: string;
   /** The time of the promotion or restore that began it, on this client's clock. */
   readonly beganAt: number;
-  /** The scope of the cluster that it has replaced. */
-  readonly previous: string | undefined;
 }
 
 /** The scope in which the new writes of a token begin. */
@@ -30,20 +28,9 @@ interface KnownScope {
   hiddenUntil?: number;
 }
 
-/** The attempts that may have been applied. */
-interface Doubt {
-  readonly firstSentAt: number;
-  /** True if all of them ended with a refused connection. */
-  isRefused: boolean;
-}
-
 const header = "ankylo-retry-scope";
-/** The scope of no cluster, in which a write can only get its recorded result. */
-const noScope = "0".repeat(24);
 /** An attempt that a promotion overtakes by more than this may have been sent elsewhere first, by a proxy. */
 const transitMsMax = 1_000;
-/** The age of a scope is the difference between the clocks of two nodes. */
-const ageErrorMsMax = 60_000;
 const hiddenMs = 60_000;
 const moveCountMax = 4;
 const repeatableCountMax = 1_024;
@@ -89,7 +76,10 @@ export class ScopedWrite {
   readonly #warnings: WarningReporter;
   #scope: string | undefined;
   #stated: StatedScope | undefined;
-  #doubt: Doubt | undefined;
+  /** Set once an attempt may have been applied. */
+  #isInDoubt = false;
+  /** Set if the attempt only asks for the scope. */
+  #isAsking = false;
   #sentAt = 0;
   #moveCount = 0;
   #refusalCount = 0;
@@ -102,20 +92,22 @@ export class ScopedWrite {
   }
 
   get isInDoubt(): boolean {
-    return this.#doubt !== undefined;
+    return this.#isInDoubt;
   }
 
   /** True if the last response came from a cluster that cannot know an attempt in doubt. */
   get isStranded(): boolean {
-    return this.#stated !== undefined && !this.#mayMoveTo(this.#stated);
+    return this.#stated !== undefined && this.#isInDoubt;
   }
 
   /** Begins an attempt, and returns its headers. */
   attempt(headers: Record<string, string>): Record<string, string> {
     this.#sentAt = now();
     this.#stated = undefined;
+    this.#isAsking = this.#scope === undefined &&
+      this.#sentAt >= (this.#known.hiddenUntil ?? -Infinity);
     if (this.#scope !== undefined) return { ...headers, [header]: this.#scope };
-    if (this.#sentAt < (this.#known.hiddenUntil ?? -Infinity)) return headers;
+    if (!this.#isAsking) return headers;
     return {
       ...headers,
       prefer: headers.prefer ? `${headers.prefer}, retry-scope` : "retry-scope",
@@ -127,8 +119,7 @@ export class ScopedWrite {
     const text = headers.get(header);
     if (text === null) return;
     const ageMs = Number(/; age=(\d+)/.exec(text)?.[1] ?? Infinity);
-    const previous = /; previous=(\w+)/.exec(text)?.[1];
-    this.#stated = { id: text.split(";")[0], beganAt: now() - ageMs, previous };
+    this.#stated = { id: text.split(";")[0], beganAt: now() - ageMs };
     this.#known.id = this.#stated.id;
   }
 
@@ -142,8 +133,8 @@ export class ScopedWrite {
     const stated = this.#stated;
     const { kind, isInDoubt } = failureOf(error);
     if (isInDoubt) {
-      this.#doubt ??= { firstSentAt: this.#sentAt, isRefused: true };
-      this.#doubt.isRefused &&= isConnectionRefused(error);
+      // Even a refused connection proves nothing, since `fetch` may have sent the request twice.
+      this.#isInDoubt ||= !this.#isAsking;
       // The cluster may be gone. A write that only asks it for its scope can still move to its successor.
       if (!error.problem?.code) this.#known.id = undefined;
     }
@@ -160,36 +151,17 @@ export class ScopedWrite {
       return false;
     }
     if (this.#scope !== undefined && stated.beganAt > this.#sentAt + transitMsMax) {
-      this.#doubt ??= { firstSentAt: this.#sentAt, isRefused: false };
+      this.#isInDoubt = true;
     }
-    if (this.#mayMoveTo(stated)) {
-      // An attempt without a scope stays in doubt: an older node of this cluster may have executed it.
-      this.#scope = stated.id;
-    } else if (this.#scope === undefined) {
-      this.#scope = noScope;
-    } else {
+    if (this.#isInDoubt) {
       // Another URL may still lead to the original cluster.
       this.outcome = unknownOutcome(error);
       if (++this.#refusalCount > this.#urlCount) throw this.outcome;
       return false;
     }
+    this.#scope = stated.id;
     return ++this.#moveCount <= moveCountMax;
   }
-
-  #mayMoveTo({ beganAt, previous }: StatedScope): boolean {
-    if (this.#doubt === undefined) return true;
-    // Even a refused connection proves nothing, since `fetch` may have sent the request twice.
-    if (this.#scope !== undefined) return false;
-    // Only an older release executes a write without a scope, and its successor names no previous scope.
-    const { firstSentAt, isRefused } = this.#doubt;
-    return previous !== undefined || beganAt + (isRefused ? 0 : ageErrorMsMax) < firstSentAt;
-  }
-}
-
-function isConnectionRefused({ problem, message, cause }: AnkyloError): boolean {
-  const failure = cause as { code?: string; cause?: { code?: string } } | undefined;
-  const text = `${message} ${failure?.code} ${failure?.cause?.code}`;
-  return problem === undefined && /ECONNREFUSED|connection ?refused/i.test(text);
 }
 
 function unknownOutcome(cause: AnkyloError): AnkyloError {

@@ -19,8 +19,6 @@ import { defaultFetch } from "../runtimes/default_fetch.ts";
 interface ShardMap {
   readonly partitionKey: PartitionRule;
   readonly tokenRequired: boolean;
-  /** Missing before release 0.2.0, whose IDs are copied with the data directory. */
-  readonly perProcessIds?: boolean;
   readonly nodes: readonly { readonly id: string; readonly url: string | null }[];
   /** In hash order. `leader` is an index into `nodes`. */
   readonly shards: readonly { readonly start: number; readonly leader: number | null }[];
@@ -44,7 +42,7 @@ interface Runtime {
 /** Delay of the first refresh, which a short program does not need, and of one after a failure. */
 const refreshMsMin = 1_000;
 const refreshMs = 10_000;
-/** Delay after a refusal: the server is older, or the token may not read the map. */
+/** Delay after a refusal: a proxy hides the map, or the token may not read it. */
 const refusedMs = 60_000;
 /** Routes expire because an address may be reassigned while the client is idle. */
 const routeAgeMsMax = 20_000;
@@ -174,9 +172,8 @@ export class Routing {
   }
 
   /** Returns true if the client may contact an advertised address. */
-  #mayUse(url: string, { tokenRequired, perProcessIds }: ShardMap): boolean {
+  #mayUse(url: string, { tokenRequired }: ShardMap): boolean {
     if (this.#seeds.includes(url)) return true;
-    if (!perProcessIds) return false;
     const { token } = this.#options;
     // A proxy or a custom `fetch` adds the credentials, so the client cannot control where they go.
     if (tokenRequired && !token) return false;

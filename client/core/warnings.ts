@@ -64,7 +64,7 @@ export function checkRange(range: object): void {
   }
 }
 
-/** Parses an `Ankylo-Warning` header. Older servers send some warnings without a code. */
+/** Parses an `Ankylo-Warning` header. */
 export function warningsOf(header: string): Warning[] {
   return header.split(/, (?=[a-z_]+: )/).map((line) => {
     const [, code = "", text] = /^(?:([a-z_]+): )?(.*)$/s.exec(line) ?? [];

@@ -8,7 +8,6 @@ import type { Change, Stored } from "./memory_log.ts";
 import { MemoryRoles } from "./memory_roles.ts";
 import type { KeyMutation, Mutation, QueueMutation } from "../types/operation_types.ts";
 import { isOfQueue } from "../keys/operations.ts";
-import { refusalDelayMs } from "../queues/refused_runs.ts";
 import type { AddedJob, JobState } from "../types.ts";
 import { now as monotonicMs, parseDuration, parseDurationOrSeconds } from "../core/time.ts";
 
@@ -231,7 +230,7 @@ export class MemoryQueues {
   }
 
   #planEnqueue(plan: Plan, { replace, ...enqueue }: QueueMutation<"enqueue">): KeyMutation[] {
-    if (replace !== undefined && (replace !== true || enqueue.jobId === undefined)) {
+    if ((replace ?? false) !== false && (replace !== true || enqueue.jobId === undefined)) {
       throw refusal(400, "invalid_request", "Cannot replace: it needs the value true and a job ID");
     }
     const prefix = `${enqueue.queue}/`;
@@ -597,4 +596,9 @@ function countOf(given: unknown, countMax: number): number {
 
 function invalid(what: string): Error {
   return refusal(400, "invalid_request", `Cannot read ${what}: it is out of range`);
+}
+
+/** Returns the delay of a job after a number of consecutive refusals, by the server's rule. */
+function refusalDelayMs(refusalCount: number): number {
+  return Math.min(500 * 2 ** (refusalCount - 1), 60_000);
 }

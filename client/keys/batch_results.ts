@@ -75,7 +75,7 @@ export class BatchResults<Call extends BatchCall> {
         );
       }
     }
-    // Servers before 0.4.0 continue with a key after a failure.
+    // A repeated write must not overtake a later one to its key that has succeeded.
     if (failure && !wouldReorder) return failure;
     for (const [{ reject }, error] of open) {
       reject(doubt ?? error);

@@ -64,8 +64,6 @@ interface KeyRow<Name extends KeyOp> extends Row<Name> {
 }
 
 const asGiven = <Given>(given: Given): Given => given;
-/** Older servers reject a field that they do not know, even when it is false. */
-const ifTrue = (given: boolean): true | undefined => given || undefined;
 
 const arithmetic: KeyRow<"add" | "min" | "max"> = {
   options: { field: asGiven, ttl: asGiven, window: asGiven },
@@ -80,7 +78,7 @@ const arithmetic: KeyRow<"add" | "min" | "max"> = {
 
 const keyOperations: { readonly [Name in KeyOp]: KeyRow<Name> } = {
   set: {
-    options: { ttl: asGiven, lease: leaseIdOf, keepTtl: ifTrue, contentType: asGiven },
+    options: { ttl: asGiven, lease: leaseIdOf, keepTtl: asGiven, contentType: asGiven },
     argument: "body",
     schema: "value",
     callOptions: ["ifVersion"],
@@ -123,7 +121,7 @@ const keyOperations: { readonly [Name in KeyOp]: KeyRow<Name> } = {
     evaluate: afterTouch,
   },
   merge: {
-    options: { upsert: ifTrue, ttl: asGiven },
+    options: { upsert: asGiven, ttl: asGiven },
     argument: "body",
     schema: "patch",
     callOptions: ["ifVersion", "returning"],

@@ -92,22 +92,9 @@ export async function holdLease(
   };
 }
 
-async function grant(connection: Connection, ttl: Duration, options: Call): Promise<Granted> {
-  try {
-    const body = JSON.stringify({ ttl });
-    return await connection.send<Granted>({
-      path: "/v1/leases",
-      expects: "id",
-      body,
-      isWrite: true,
-      options,
-    });
-  } catch (error) {
-    if (error instanceof AnkyloError && error.code === "invalid" && error.problem?.status === 404) {
-      error.message += " (leases need a server of release 0.2.0 or later)";
-    }
-    throw error;
-  }
+function grant(connection: Connection, ttl: Duration, options: Call): Promise<Granted> {
+  const body = JSON.stringify({ ttl });
+  return connection.send({ path: "/v1/leases", expects: "id", body, isWrite: true, options });
 }
 
 function pathOf(id: string): string {

@@ -134,10 +134,6 @@ class LockKey {
       };
       this.version = (await this.#connection.send<Shown>(request)).versionstamp;
     } catch (error) {
-      // The first release rejects labels.
-      if ((error as AnkyloError)?.problem?.code === "invalid_request") {
-        return await this.write(options);
-      }
       this.#isVersionInDoubt ||= failureOf(error).remedy !== "none";
       const code = (error as AnkyloError)?.problem?.code;
       if (code !== "check_failed" && code !== "lock_lost") throw error;

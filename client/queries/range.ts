@@ -160,14 +160,9 @@ export async function countOf(
   }
   let position: Record<string, unknown> = { ...query, index: undefined };
   for (let count = 0;;) {
-    const read = (shape: object) =>
-      readPage(connection, { ...position, keys_only: true, ...shape }, options);
-    const page = await read({ count_only: true, paged: true }).catch((error) => {
-      // An older node has no paged counts.
-      if (error?.problem?.parameter !== "paged") throw error;
-      return read({ limit: 10_000 });
-    });
-    count += page.count ?? page.entries.length;
+    const shape = { keys_only: true, count_only: true, paged: true };
+    const page = await readPage(connection, { ...position, ...shape }, options);
+    count += page.count;
     if (!page.cursor) return { count, versionstamp: page.versionstamp };
     if (now() >= connection.endOf(options)) {
       throw new AnkyloError("unavailable", "Cannot finish the count within its timeout");
@@ -212,21 +207,13 @@ async function* readPages(
   }
 }
 
-/** Reads a page, and renews its cursor if that has expired. */
 function readPage(
   connection: Connection,
   query: Record<string, unknown>,
   options: Call,
 ): Promise<RangeAnswer> {
   const expects = query.count_only ? "count" : "entries";
-  return connection.send<RangeAnswer>({ path: pathOf("/v1/kv", query), expects, options }).catch(
-    (expired) => {
-      if (expired?.problem?.code !== "cursor_expired") throw expired;
-      // Older servers cannot renew a cursor.
-      return ask(connection, { ...query, renew: true }, options)
-        .catch((error) => Promise.reject(error?.problem?.parameter === "renew" ? expired : error));
-    },
-  );
+  return connection.send<RangeAnswer>({ path: pathOf("/v1/kv", query), expects, options });
 }
 
 /** Reads one page. With a cursor it sends the query too, so that the server rejects the cursor of another. */

@@ -210,7 +210,5 @@ function operationOf(
   { defaults, options }: { readonly defaults: Retrying; readonly options: Enqueuing },
 ): Write<"enqueue"> {
   const { attempts = defaults.attempts, backoff = defaults.backoff } = options;
-  // Older servers reject the field, even when false.
-  const replace = options.replace === false ? undefined : options.replace;
-  return writeOf({ op: "enqueue", key, given }, { ...options, attempts, backoff, replace });
+  return writeOf({ op: "enqueue", key, given }, { ...options, attempts, backoff });
 }

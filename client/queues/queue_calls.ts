@@ -8,7 +8,6 @@ import type { Connection, Timed } from "../connection/connection.ts";
 import { AnkyloError, timedOut, withField } from "../core/errors.ts";
 import { failureOf } from "../core/failures.ts";
 import { checkedJobId } from "../core/identifiers.ts";
-import { RefusalFallback } from "./refused_runs.ts";
 import { TakeSeries } from "./take_series.ts";
 import { Backlog, type Deadline, marginMsOf, millisecondsOf, now } from "../core/time.ts";
 import type {
@@ -33,7 +32,7 @@ export interface Extension {
   readonly idempotencyKey: string;
 }
 
-/** The part of a commit's response about its enqueues. Older servers send only `ids`. */
+/** The part of a commit's response about its enqueues. */
 export interface Enqueued {
   readonly ids?: readonly string[];
   readonly jobIds?: readonly string[];
@@ -80,7 +79,7 @@ export function addedJobsOf(
   return ids.map((id, at) => ({
     id,
     jobId: jobIds[at],
-    added: added[at] ?? true,
+    added: added[at],
     ...outcomes[at] && { outcome: outcomes[at] },
   }));
 }
@@ -93,7 +92,6 @@ export class QueueCalls {
   readonly #encoded: string;
   /** Sends all workers to one node, where they do not compete for the same items. */
   readonly #key: string;
-  readonly #fallback = new RefusalFallback();
 
   constructor(connection: Connection, calls: CallQueue, name: string) {
     this.connection = connection;
@@ -128,7 +126,7 @@ export class QueueCalls {
   async take(
     limit: number,
     options: Taking & {
-      /** The IDs of items to acknowledge. Servers before 0.4.0 reject a take that has some. */
+      /** The IDs of items to acknowledge. */
       readonly acks?: readonly string[];
       readonly series?: TakeSeries;
       readonly failed?: (error: AnkyloError) => void;
@@ -165,17 +163,20 @@ export class QueueCalls {
 
   /** Returns false if the lease was lost. */
   async release(id: string, options: Releasing & Timed): Promise<boolean> {
-    if (options.refused && !options.dead && !options.interrupted) {
-      return await this.#releaseRefused(id, options);
-    }
-    const released = await this.#release(id, options).catch((error) => {
-      if (!rejectsField(error, "interrupted")) throw error;
-      // An older server counts the attempt.
-      return this.#release(id, { ...options, interrupted: false, delay: options.delay ?? "0s" });
+    const { delay, dead, interrupted } = options;
+    const body = JSON.stringify({
+      id: checkedId(id),
+      reason: options.reason?.slice(0, 1_000),
+      delay,
+      dead,
+      interrupted,
+      // The server refuses it together with either of them.
+      refused: dead || interrupted ? undefined : options.refused,
     });
-    if (options.interrupted && released?.startsWith("dead/")) {
-      await this.redrive({ ...options, id: released });
-    }
+    const path = `/v1/queues/${this.#encoded}/release`;
+    const released = await this.connection
+      .send({ path, body, expects: "id", key: this.#key, isWrite: true, options })
+      .catch(undefinedIfLost);
     return released !== undefined;
   }
 
@@ -270,39 +271,6 @@ export class QueueCalls {
     return `/v1/queues/${this.#encoded}/jobs/${encodeURIComponent(checkedJobId(jobId))}`;
   }
 
-  async #releaseRefused(id: string, options: Releasing & Timed): Promise<boolean> {
-    try {
-      return await this.#release(id, options, true) !== undefined;
-    } catch (error) {
-      if (!rejectsField(error, "refused")) throw error;
-    }
-    const item = await this.#calls.add({ op: "get", key: `${this.name}/${id}` }, options);
-    const older = this.#fallback.releaseOf(id, item);
-    return await this.release(id, { ...options, ...older, delay: options.delay ?? older.delay });
-  }
-
-  /** Returns the item's new ID; undefined if the lease was lost. */
-  async #release(
-    id: string,
-    options: Releasing & Timed,
-    refused?: true,
-  ): Promise<string | undefined> {
-    const { delay, dead } = options;
-    const body = JSON.stringify({
-      id: checkedId(id),
-      reason: options.reason?.slice(0, 1_000),
-      delay,
-      dead,
-      // Older servers reject the field, even when false.
-      interrupted: options.interrupted || undefined,
-      refused,
-    });
-    const path = `/v1/queues/${this.#encoded}/release`;
-    return await this.connection
-      .send<{ id: string }>({ path, body, expects: "id", key: this.#key, isWrite: true, options })
-      .then(({ id }) => id, undefinedIfLost);
-  }
-
   /** Repeats a request until it has reached `limit` items or all of them. Returns their number. */
   async #inPages(
     action: "redrive" | "purge",
@@ -394,15 +362,11 @@ function checkedId(id: string): string {
   throw new AnkyloError("invalid", `Cannot use ${id}: it is not the "id" field of a job`);
 }
 
-function rejectsField(error: unknown, field: string): boolean {
-  return error instanceof AnkyloError && error.problem?.field === field;
-}
-
 function undefinedIfLost(error: unknown): undefined {
   if (!isLost(error)) throw error;
 }
 
-/** An older node may lack a route, which it reports with the same code. */
+/** A wrong base path in the URL is reported with the same code. */
 function isLost(error: unknown): error is AnkyloError {
   return error instanceof AnkyloError && error.problem?.code === "not_found" &&
     failureOf(error).source === "cluster" &&

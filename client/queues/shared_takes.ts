@@ -58,7 +58,7 @@ const ackCountMax = 100;
 const waitMsMax = 1_000;
 /** Handlers that end together reach their takes and acknowledgments within this many microtasks. */
 const gatherTickCount = 32;
-/** Takes carry no acknowledgments for this long after an older server or a proxy has rejected them. */
+/** Takes carry no acknowledgments for this long after they were rejected, as by a proxy. */
 const rejectedMs = 60_000;
 
 const instances = new WeakMap<Connection, Map<string, SharedTakes>>();

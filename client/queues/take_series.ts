@@ -15,7 +15,7 @@ export class TakeSeries {
   #lastSent: Instant | undefined;
   #firstLost: Instant | undefined;
 
-  /** Returns the `Prefer` header of the next attempt. Older servers ignore it. */
+  /** Returns the `Prefer` header of the next attempt. */
   next(): string {
     this.#lastSent = instant();
     const lost = this.#firstLost ? `; lost-ms=${Math.ceil(elapsedMs(this.#firstLost))}` : "";

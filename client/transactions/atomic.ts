@@ -227,9 +227,7 @@ export function checkOf(target: Checked, requirement: Requirement): Check {
   };
   const isKey = typeof target === "string" || "key" in target;
   if (Object.keys(others).length === 0 && !(isKey ? unchangedSince : where ?? orAbsent)) {
-    // Older servers reject the field even when it is false.
-    const absence = orAbsent ? { orAbsent } : {};
-    if (isKey && where) return { key: nameOf(target), where: conditionsOf(where), ...absence };
+    if (isKey && where) return { key: nameOf(target), where: conditionsOf(where), orAbsent };
     if (!isKey && unchangedSince) return rangeCheckOf(target, unchangedSince);
   }
   throw new AnkyloError(

@@ -36,7 +36,7 @@ export class ReadSet {
   /** The last request. They run one after another, and after a failure all fail. */
   #last: Promise<unknown> = Promise.resolve();
   #version = "";
-  /** False once the server has refused a range check, as releases before 0.2.0 do. */
+  /** False once the server has refused a range check, for which a token may lack the permission. */
   #hasRangeChecks = true;
 
   constructor(connection: Connection, options: Timed, budget: RetryBudget) {

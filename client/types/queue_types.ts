@@ -59,7 +59,7 @@ export interface Acknowledges {
 /** The result of an enqueue. */
 export interface AddedJob {
   readonly id: string;
-  /** Undefined while the cluster has a node of release 0.2.0 or older. */
+  /** Undefined in a queue whose name is too long for job IDs. */
   readonly jobId: string;
   /** False if a job with this ID was already waiting or running. */
   readonly added: boolean;
@@ -103,7 +103,7 @@ export interface Releasing {
 export interface QueueItem<T = unknown> {
   /** Changes with each lease and extension. */
   readonly id: string;
-  /** The same in every attempt. Undefined while the cluster has a node of release 0.2.0 or older. */
+  /** The same in every attempt. Undefined in a queue whose name is too long for job IDs. */
   readonly jobId: string;
   readonly value: T;
   /** Attempts so far, including the current one. */

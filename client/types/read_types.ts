@@ -63,7 +63,7 @@ export interface Explanation extends Plan {
   readonly rivals: readonly Plan[];
   readonly examined: number;
   readonly matched: number;
-  /** Values that are not valid JSON, among the first `validated` of the range. Older servers omit both. */
+  /** Values that are not valid JSON, among the first `validated` of the range. */
   readonly invalidJson?: number;
   readonly validated?: number;
   readonly partitions: { readonly read: number; readonly of: number } | null;

@@ -298,13 +298,10 @@ groups:
           summary: "The cluster cannot be restored from {{ $labels.target }}, or no node is archiving to it"
           runbook: docs/runbooks/restore.md#archiving-lags
 
-      # Releases before 0.6.0 do not report their schedule, so the weekly default is assumed.
       - alert: AnkyloBackupMissing
         expr: |
-          (time() - max by (target) (ankylo_archive_last_full_time)
-            and max by (target) (ankylo_archive_full_overdue_seconds) > 86400)
-          or (time() - max by (target) (ankylo_archive_last_full_time) > 8 * 86400
-            unless max by (target) (ankylo_archive_full_overdue_seconds))
+          time() - max by (target) (ankylo_archive_last_full_time)
+            and max by (target) (ankylo_archive_full_overdue_seconds) > 86400
         labels: { severity: ticket }
         annotations:
           summary: "The last full backup in {{ $labels.target }} is {{ $value | humanizeDuration }} old"

@@ -139,7 +139,9 @@ tests:
       - { series: 'ankylo_archive_rpo_seconds{target="a"}', values: "300x30" }
       - { series: 'ankylo_archive_rpo_seconds{target="b"}', values: "60x30" }
       - { series: 'ankylo_archive_last_full_time{target="a"}', values: "-700000x30" }
+      - { series: 'ankylo_archive_full_overdue_seconds{target="a"}', values: "95000x30" }
       - { series: 'ankylo_archive_last_full_time{target="b"}', values: "-610000x30" }
+      - { series: 'ankylo_archive_full_overdue_seconds{target="b"}', values: "5000x30" }
       - { series: 'ankylo_archive_last_full_time{target="daily"}', values: "-180000x30" }
       - { series: 'ankylo_archive_full_overdue_seconds{target="daily"}', values: "90000x30" }
       - { series: 'ankylo_archive_last_full_time{target="yearly"}', values: "-9000000x30" }

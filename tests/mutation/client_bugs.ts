@@ -43,13 +43,6 @@ export const clientBugs: readonly PlantedBug[] = [
     tests: ["tests/client/connection/liveness_test.ts"],
   },
   {
-    name: "the client trusts the IDs of older servers, which a clone shares",
-    file: "client/connection/routing.ts",
-    find: "if (!perProcessIds) return false;",
-    replace: "",
-    tests: ["tests/client/connection/routing_test.ts"],
-  },
-  {
     name: "the client's watch loses the rest of a commit that was cut",
     file: "client/changes/watch.ts",
     find: "if (id) yield { id, events",

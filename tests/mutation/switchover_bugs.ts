@@ -22,8 +22,8 @@ export const switchoverBugs: readonly PlantedBug[] = [
   {
     name: "roles: a write in doubt moves to the successor's scope",
     file: "client/connection/retry_scope.ts",
-    find: "if (this.#scope !== undefined) return false;",
-    replace: "",
+    find: "if (this.#isInDoubt) {",
+    replace: "if (false) {",
     tests: ["tests/server/pipeline/role_table_test.ts"],
   },
   {

@@ -44,7 +44,7 @@ export function defineBackupPolicy(command: Command, io: CliIo): void {
   show.action(async (options: TargetOptions) => {
     await printPolicy(
       io,
-      await clientOf(io, options).json<Policy>(archivePath(route, options)).catch(explainOlderNode),
+      await clientOf(io, options).json<Policy>(archivePath(route, options)),
       options,
     );
   });
@@ -96,8 +96,7 @@ async function changePolicy(
 ): Promise<void> {
   const client = clientOf(io, options);
   const send = (more: Readonly<Record<string, string>>): Promise<Policy> =>
-    client.json<Policy>(archivePath(route, options, { ...query, ...more }), { method: "POST" })
-      .catch(explainOlderNode);
+    client.json<Policy>(archivePath(route, options, { ...query, ...more }), { method: "POST" });
   const preview = send({ dry_run: "true" });
   if (options.dryRun) return await printPolicy(io, await preview, options);
   // With --yes, the policy can be changed while the archive is unreachable.
@@ -105,15 +104,6 @@ async function changePolicy(
   if (time && !options.yes) confirmLoss(io, lossText(time));
   await printPolicy(io, await send({}), options);
   if (time && options.yes) warnOfLoss(io, lossText(time));
-}
-
-/** The request is forwarded to the archiver, which may not have been upgraded yet. */
-function explainOlderNode(error: unknown): never {
-  if (!(error instanceof CliError) || !error.message.includes("No such path")) throw error;
-  const message =
-    "The backup policy needs release 0.5.0 or later on all nodes: finish the upgrade. " +
-    "Until then, the --backup-* flags apply";
-  throw new CliError(error.code, message, { cause: error, exitCode: error.exitCode });
 }
 
 function lossText(time: string): string {

@@ -186,9 +186,7 @@ async function runExpire(
   const isInteractive = io.isInputTerminal && io.isOutputTerminal;
   let isConfirmed = false;
   if (isOverride && isInteractive && !options.yes && !options.dryRun) {
-    const preview = await run(true);
-    // A node before release 0.6.0 does not compare with the policy.
-    const { loss = preview.deletedCount && `This ${expireText(preview)}` } = preview;
+    const { loss } = await run(true);
     if (typeof loss === "string") confirmLoss(io, loss);
     isConfirmed = typeof loss === "string";
   }

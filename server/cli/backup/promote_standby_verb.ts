@@ -10,7 +10,7 @@ import { runJob } from "../support/job_follower.ts";
 import { printJson, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";
-import { requireStandbyControl, standbyPath } from "./standby_verb.ts";
+import { standbyPath } from "./standby_verb.ts";
 import { clientOf, moment, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import type { PromotionCheck } from "../support/responses.ts";
 
@@ -45,8 +45,6 @@ export function definePromoteStandby(command: Command, io: CliIo): void {
   command.action(async (options: PromotionOptions) => {
     if (options.serveEtcd && !options.rehearsal) throw usageError("--serve-etcd needs --rehearsal");
     const client = clientOf(io, options);
-    if (options.dryRun) await requireStandbyControl(client, "--dry-run");
-    else if (options.to !== undefined) await requireStandbyControl(client, "--to");
     await (options.dryRun ? runCheck : runPromotion)(io, client, options);
   });
 }
@@ -63,7 +61,7 @@ async function runCheck(io: CliIo, client: ServerCalls, options: PromotionOption
   if (check.archivedUpTo !== null) {
     await io.write(`the primary last archived at ${check.archivedUpTo}\n`);
   }
-  for (const effect of check.effects ?? []) await io.write(`${visible(effect)}\n`);
+  for (const effect of check.effects) await io.write(`${visible(effect)}\n`);
 }
 
 async function runPromotion(
@@ -73,14 +71,10 @@ async function runPromotion(
 ): Promise<void> {
   const { to, force, rehearsal, serveEtcd, output } = options;
   const printed = rehearsal ? [] : await announce(io, client, options);
-  // An older server ignores the body, so a target or a rehearsal goes to a route that it does not have.
   const variant = rehearsal ? "/rehearsal" : to === undefined ? "" : "/to";
   const path = `${standbyPath}/promote${variant}` as const;
   const body = { to, force, serveEtcd };
   const result = await runJob(io, client, { path, name: "promotion", body });
-  if (result.paused === undefined) {
-    io.writeError("warning: the server runs an older version, which promotes without a check\n");
-  }
   if (output === "json") return await printJson(io, result);
   const { warnings = [], notes } = result as { warnings?: string[]; notes?: string[] };
   printLines(io, "warning", warnings.filter((line) => !printed.includes(line)));
@@ -102,8 +96,8 @@ async function announce(
   options: PromotionOptions,
 ): Promise<readonly string[]> {
   const check = await fetchCheck(client, options).catch((error) => {
-    // The promotion checks for itself, and may be a repeat. But a server without the check has no `--to` either.
-    if (!(error instanceof CliError) || (error.code === "not_found" && options.to)) throw error;
+    // The promotion checks for itself, and may be a repeat.
+    if (!(error instanceof CliError)) throw error;
     return undefined;
   });
   if (check?.refusal !== null) return [];

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { endWarningsOf } from "../../node/definitions.ts";
 import { versionstampText } from "../../wire/times.ts";
 import type { CliIo } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
@@ -43,14 +42,12 @@ export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Pr
     },
   });
   if (output === "json") return await printJson(io, result);
-  // Older servers send no `warnings`.
-  const warnings = result.warnings as string[] | undefined ?? endWarningsOf(String(result.ended));
-  for (const warning of warnings) io.writeError(`${warning}\n`);
+  for (const warning of result.warnings as string[]) io.writeError(`${warning}\n`);
   printNotRestored(io, result.notRestored);
   await io.write(`restored to ${result.time}; the cluster now accepts writes\n`);
 }
 
-/** Prints what a restore or a promotion did not bring back. An older server sends no list. */
+/** Prints what a restore or a promotion did not bring back. */
 export function printNotRestored(io: CliIo, items: unknown): void {
   for (const item of Array.isArray(items) ? items : []) io.writeError(`not restored: ${item}\n`);
 }

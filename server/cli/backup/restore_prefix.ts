@@ -408,9 +408,7 @@ async function commitStep(
   step: readonly Difference[],
   options: { readonly label: string; readonly role: ItemRole; readonly done: Written },
 ): Promise<void> {
-  const { label: given, role, done } = options;
-  // A node of 0.5.0 takes the role from the label instead.
-  let label: string | undefined = role === "job" ? given : `${given}, no jobs`;
+  const { label, role, done } = options;
   let rest = step;
   while (rest.length > 0) {
     const checks = rest.map(({ keyBase64, now }) => ({ keyBase64, versionstamp: now }));
@@ -429,11 +427,6 @@ async function commitStep(
       json: { checks, mutations, label },
       accepted: [400, 409],
     });
-    // A node of an older version knows no labels, and has applied nothing.
-    if (answer.field === "label" && label !== undefined) {
-      label = undefined;
-      continue;
-    }
     if (answer.ok === true) {
       done.writtenCount += rest.length;
       done.versionstamp = String(answer.versionstamp);

@@ -5,9 +5,7 @@
  */
 import type { Command } from "commander";
 import type { CliIo } from "../cli_io.ts";
-import { CliError } from "../support/cli_error.ts";
 import { printJson, printPairs } from "../support/output.ts";
-import type { ServerCalls } from "../support/server_calls.ts";
 import {
   clientOf,
   duration,
@@ -42,13 +40,6 @@ export function defineStandby(command: Command, io: CliIo): void {
   resume.action((options: ServerVerbOptions) => runChange(io, "resume", options));
 }
 
-/** Fails unless the server knows pauses, targets and dry runs. @throws {CliError} `unsupported` */
-export async function requireStandbyControl(client: ServerCalls, what: string): Promise<void> {
-  if ((await client.json(standbyPath)).paused !== undefined) return;
-  const message = `Cannot use ${what}: the server runs an older version; nothing was changed`;
-  throw new CliError("unsupported", message);
-}
-
 async function runStatus(io: CliIo, options: ServerVerbOptions): Promise<void> {
   const standby = await clientOf(io, options).json(standbyPath);
   if (options.output === "json") return await printJson(io, standby);
@@ -69,7 +60,6 @@ async function runChange(
   options: ServerVerbOptions & { readonly delay?: string },
 ): Promise<void> {
   const client = clientOf(io, options);
-  await requireStandbyControl(client, `standby ${step}`);
   const request = { method: "POST", json: { delay: options.delay } } as const;
   const standby = await client.json(`${standbyPath}/${step}`, request);
   if (options.output === "json") return await printJson(io, standby);

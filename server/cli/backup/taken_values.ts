@@ -45,8 +45,7 @@ export async function findTakenValues(
     }
   } catch (error) {
     if (!(error instanceof CliError)) throw error;
-    const reason = error.code === "not_found" ? "the server is older than 0.6.0" : error.message;
-    warn(`the preview may lack conflicts in unique indexes: ${reason}`);
+    warn(`the preview may lack conflicts in unique indexes: ${error.message}`);
   }
   const taken = new Set<string>();
   if (conflicts.length === 0) return taken;

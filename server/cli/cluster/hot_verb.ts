@@ -28,7 +28,7 @@ export function defineHot(command: Command, io: CliIo): void {
 async function runHot(io: CliIo, options: HotOptions): Promise<void> {
   const answer = await clientOf(io, options).json<Hot>(`/v1/hot?limit=${options.limit}`);
   if (options.output === "json") return await printJson(io, answer);
-  const { keys, prefixes, contended = [] } = answer;
+  const { keys, prefixes, contended } = answer;
   if (keys.length + prefixes.length + contended.length === 0) {
     return await io.write("no hot keys or prefixes\n");
   }

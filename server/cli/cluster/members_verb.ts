@@ -120,9 +120,9 @@ export function threadsOf(member: MemberRow): readonly MemberRow[] {
 
 /** Returns the number of shards that a member holds, such as `3` or `1, 2 coming`. */
 export function heldShards(
-  { shardCount, comingCount = 0 }: Pick<MemberRow, "shardCount" | "comingCount">,
+  { shardCount, comingCount }: Pick<MemberRow, "shardCount" | "comingCount">,
 ): string {
-  return `${shardCount ?? ""}${comingCount > 0 ? `, ${comingCount} incoming` : ""}`;
+  return `${shardCount}${comingCount > 0 ? `, ${comingCount} incoming` : ""}`;
 }
 
 /** Returns `data` for the only shard, and `2 of 4 shards` for some of several. */
@@ -285,8 +285,7 @@ async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void
     ["--auto-replace-after", shown(settings.autoReplaceAfterMs, durationText)],
     ["--split-size", shown(settings.splitSizeBytes, sizeText) + origin],
     ["--split-writes", shown(settings.splitWritesPerSecond, String)],
-    // Older versions always spread the leaders.
-    ["--leader-layout", String(settings.leaderLayout ?? "spread")],
+    ["--leader-layout", String(settings.leaderLayout)],
   ]);
 }
 
@@ -344,7 +343,7 @@ async function run(io: CliIo, options: PreviewOptions, order: Order): Promise<vo
   };
   if (order.verb === "remove" || order.verb === "drain") {
     const predicted = await preview(client, order).catch((error) => {
-      // The command itself reports a refusal, and works on a server that cannot predict it.
+      // The command itself reports a refusal, and does not depend on the prediction.
       if (options.dryRun === true || !(error instanceof CliError)) throw error;
       return undefined;
     });
@@ -377,18 +376,10 @@ async function run(io: CliIo, options: PreviewOptions, order: Order): Promise<vo
   await io.write(`done${leader}${advice}\n`);
 }
 
-/** Asks for the outcome of a drain or a removal. Releases before 0.3.0 do not know the request. */
-async function preview(client: ServerCalls, { verb, body }: Order): Promise<OrderAnswer> {
-  try {
-    const request = { method: "POST", json: { operation: verb, ...body } } as const;
-    return await client.json("/v1/admin/cluster/preview", request);
-  } catch (cause) {
-    const isUnknown = cause instanceof CliError && cause.code === "not_found" &&
-      (cause.cause as { reason?: string } | undefined)?.reason !== "unknown_member";
-    if (!isUnknown) throw cause;
-    const message = `Cannot preview ${verb}: --dry-run needs a server of version 0.3.0 or later`;
-    throw new CliError("not_found", message, { cause });
-  }
+/** Asks for the outcome of a drain or a removal. */
+function preview(client: ServerCalls, { verb, body }: Order): Promise<OrderAnswer> {
+  const request = { method: "POST", json: { operation: verb, ...body } } as const;
+  return client.json("/v1/admin/cluster/preview", request);
 }
 
 /** Returns the part of the output that names the leaders. Waits while a leadership is on its way. */

@@ -7,7 +7,6 @@
  */
 import { type Command, InvalidArgumentError } from "commander";
 import { shardCountMax } from "../../node/defaults.ts";
-import { reshardOutcomeOf } from "../../node/definitions.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { poll } from "../support/job_follower.ts";
@@ -36,8 +35,6 @@ type Verb = "split" | "merge";
 type Range = Pick<ShardRow, "start" | "end">;
 
 const shardsHint = { source: "`ankylo shards`" };
-/** The largest `limit` that nodes up to 0.5.0 accept. */
-const olderLimitMax = 1_000;
 const lookMs = 200;
 const shardNumber = wholeNumber(1, Number.MAX_SAFE_INTEGER);
 
@@ -129,7 +126,7 @@ async function follow(
     if (made.length === ranges.length) return made;
     const events = await poll(() => eventsOf(client, `limit=1000&after=${after}`), shardsHint);
     after = events.at(-1)?.sequence ?? after;
-    const end = events.find((event) => event.kind === verb && outcomeOf(event) === "aborted");
+    const end = events.find((event) => event.kind === verb && event.outcome === "aborted");
     if (end !== undefined) {
       throw new CliError(`${verb}_failed`, `Resharding aborted: ${end.reason}`);
     }
@@ -154,10 +151,7 @@ export async function shardsOf(client: ServerCalls): Promise<readonly ShardRow[]
   const { count, shards } = await client.json<Shards>("/v1/shards");
   const isCut = count > shards.length;
   if (!isCut) return shards;
-  const all = await client.json<Partial<Shards>>(`/v1/shards?limit=${shardCountMax}`, {
-    accepted: [400],
-  });
-  return all.shards ?? (await client.json<Shards>(`/v1/shards?limit=${olderLimitMax}`)).shards;
+  return (await client.json<Shards>(`/v1/shards?limit=${shardCountMax}`)).shards;
 }
 
 /** Returns all shards to a command that follows a job. Waits out an overload and temporary errors. */
@@ -170,10 +164,6 @@ export async function eventsOf(
   query: string,
 ): Promise<readonly ClusterEvent[]> {
   return (await client.json<Events>(`/v1/events?${query}`)).events;
-}
-
-function outcomeOf(event: ClusterEvent): ClusterEvent["outcome"] {
-  return event.outcome === undefined ? reshardOutcomeOf(event) : event.outcome;
 }
 
 function sizeOf(shards: readonly ShardRow[]): number {

@@ -11,7 +11,7 @@ import type { Command } from "commander";
 import type { EncryptionView, FailurePoint } from "../../node/mod.ts";
 import { failurePointText } from "../../node/definitions.ts";
 import type { AdmissionStatus } from "../../admission/controller.ts";
-import { sizeOf, type ThreadView, type TreeSize } from "../../telemetry/advice.ts";
+import type { ThreadView } from "../../telemetry/advice.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { heldShards, ledShards, threadsOf } from "./members_verb.ts";
@@ -37,18 +37,16 @@ interface StatusOptions extends ServerVerbOptions {
   readonly strict?: boolean;
 }
 
-/** Adds the objects whose contents the schema leaves open. */
+/** Adds the object whose contents the schema leaves open. */
 type NodeStatus = Status & {
   readonly encryption?: EncryptionView;
-  readonly statistics: { readonly tree?: TreeSize };
 };
 
 /** The used part of `/v1/overview`. */
 interface Overview {
   readonly problems?: readonly { readonly severity: string; readonly detail: string }[];
   readonly cannotLose?: readonly FailurePoint[];
-  /** `reported` is absent on older versions. */
-  readonly nodes?: readonly { readonly name: string; readonly reported?: boolean }[];
+  readonly nodes?: readonly { readonly name: string; readonly reported: boolean }[];
   readonly standby?: { readonly from: string } | null;
   readonly standbys?: readonly ListedStandby[] | null;
 }
@@ -166,7 +164,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     ]),
   );
   if (leaders) await io.write(`${visible(`leaders are ${leaders.layout}: ${leaders.reason}`)}\n`);
-  for (const thread of status.threads ?? []) await io.write(`${threadText(thread)}\n`);
+  for (const thread of status.threads) await io.write(`${threadText(thread)}\n`);
   for (const { name, advice, admission, etcdDefaultToken } of nodes) {
     if (admission !== null && (name === status.node || hasMetOverload(admission))) {
       await io.write(`admission on ${name}: ${admissionText(admission)}\n`);
@@ -213,7 +211,7 @@ function checkHealthy(
     const count = problems.length === 1 ? "1 problem" : `${problems.length} problems`;
     throw new CliError("unhealthy", `The cluster has ${count}`);
   }
-  const silent = nodes.filter(({ reported }) => reported === false).map(({ name }) => name);
+  const silent = nodes.filter(({ reported }) => !reported).map(({ name }) => name);
   const reason = typeof removed === "string"
     ? removed
     : problems === undefined || members.length === 0
@@ -238,11 +236,9 @@ async function checkPrimaryResponds(client: ServerCalls): Promise<void> {
 }
 
 /** Returns the size of the data of all threads; null without data. */
-function dataSizeBytes({ threads = [], statistics: { tree } }: NodeStatus): number | null {
+function dataSizeBytes({ threads }: NodeStatus): number | null {
   const sizes = threads.flatMap(({ sizeBytes }) => sizeBytes ?? []);
-  if (sizes.length > 0) return sizes.reduce((sum, size) => sum + size);
-  // An older version tells of no threads.
-  return tree === undefined ? null : sizeOf(tree);
+  return sizes.length > 0 ? sizes.reduce((sum, size) => sum + size) : null;
 }
 
 function threadText(thread: ThreadView): string {
@@ -271,6 +267,10 @@ function startingMember({ node: name, role }: NodeStatus): MemberRow {
     zone: "",
     draining: false,
     lagEntries: null,
+    version: null,
+    protocol: null,
+    shardCount: 0,
+    comingCount: 0,
     peerAddress: "",
     url: "",
   };

@@ -5,7 +5,6 @@
  */
 import { type Command, Option } from "commander";
 import type { CliIo } from "../cli_io.ts";
-import { CliError } from "../support/cli_error.ts";
 import { withQuery } from "../support/key_argument.ts";
 import { ageText, grouped, printJson, printTable, sizeText, visible } from "../support/output.ts";
 import type { Top } from "../support/responses.ts";
@@ -37,15 +36,11 @@ export function defineTop(command: Command, io: CliIo): void {
 async function runTop(io: CliIo, options: TopOptions): Promise<void> {
   const { limit, window, sort } = options;
   const path = withQuery("/v1/top", { limit: String(limit), window, sort });
-  const top = await clientOf(io, options).json<Top>(path).catch((cause) => {
-    if (!(cause instanceof CliError) || cause.code !== "not_found") throw cause;
-    const message = "Cannot rank requests: top needs a server of version 0.6.0 or later";
-    throw new CliError("not_found", message, { cause });
-  });
+  const top = await clientOf(io, options).json<Top>(path);
   if (top.missingNodes.length > 0) {
     io.writeError(
       `warning: requests served by ${visible(top.missingNodes.join(", "))} are missing: ` +
-        "unreachable, too busy to report, or older than 0.6.0\n",
+        "unreachable, or too busy to report\n",
     );
   }
   if (options.output === "json") return await printJson(io, top);

@@ -7,7 +7,6 @@ import type { ValuePath } from "../../node/mod.ts";
 import { selectedIndex, withPositions } from "../../node/values.ts";
 import { headerOf, pathSegments } from "../../wire/column_cells.js";
 import { isObject } from "../import/json_wrappers.ts";
-import { fieldAt } from "../import/key_template.ts";
 import { usageError } from "../support/cli_error.ts";
 
 /** A comma within a quoted name does not end a field. */
@@ -30,14 +29,11 @@ export class ColumnField {
   readonly name: string;
   readonly header: string;
   isFound = false;
-  /** Set if a value was found only by reading the name as release 0.2.0 did. */
-  isInexact = false;
   /** Set if an import would turn an array on the path into an object, or the reverse. */
   isReshaped = false;
   readonly #path: ValuePath;
   /** For each segment, whether an import makes it an array position: all lower ones must be columns too. */
   readonly #becomesPosition: readonly boolean[];
-  readonly #hasFallback: boolean;
 
   constructor(name: string, path: ValuePath, all: readonly ValuePath[]) {
     this.name = name;
@@ -51,20 +47,11 @@ export class ColumnField {
       return typeof segment === "number" &&
         [...siblings].every((one) => typeof one === "number" && one < siblings.size);
     });
-    this.#hasFallback = !all.some((other) =>
-      other !== path && other.length === 1 && other[0] === name
-    );
   }
 
   /** Returns the field of a value; undefined if it is missing. A path through an array gives an array. */
   read(value: unknown): unknown {
-    let found = this.#follow(value);
-    if (found === undefined && this.#hasFallback) {
-      found = fieldAt(value, this.name);
-      this.isInexact ||= found !== undefined;
-    }
-    // Earlier releases export a member with this name, so that takes precedence.
-    if (found === undefined && this.name === ".") found = value;
+    const found = this.name === "." ? value : this.#follow(value);
     this.isFound ||= found !== undefined;
     return found;
   }

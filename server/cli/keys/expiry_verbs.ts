@@ -17,8 +17,6 @@ interface ExpiryOptions extends KeyVerbOptions {
 
 /** The `Date` header has whole seconds, so only a larger difference shows that the local clock is wrong. */
 const skewMsMax = 3_000;
-/** The longest duration that older servers accept in milliseconds. */
-const exactMsMax = 999_999_999;
 
 /** Adds `ttl` and `touch`. */
 export function defineTtl(command: Command, io: CliIo): void {
@@ -59,9 +57,7 @@ export function remainingMs({ headers }: Response): number | undefined {
 /** Returns the TTL with which a new write keeps the expiry of the value in a response. */
 export function remainingTtl(response: Response): string | undefined {
   const leftMs = remainingMs(response);
-  if (leftMs === undefined) return undefined;
-  if (leftMs <= exactMsMax) return `${Math.max(1, leftMs)}ms`;
-  return `${Math.round(leftMs / 1_000)}s`;
+  return leftMs === undefined ? undefined : `${Math.max(1, leftMs)}ms`;
 }
 
 async function runTtl(io: CliIo, text: string, options: ExpiryOptions): Promise<void> {

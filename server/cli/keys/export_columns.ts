@@ -85,10 +85,6 @@ export function columnFormat(
           counted(nullCount, "empty cell")
         } for null, which an import leaves out; to restore null, use --keep-nulls`,
         listing(
-          "warning: queries and imports read these fields differently (put double quotes around a name with a dot)",
-          ({ isInexact }) => isInexact,
-        ),
-        listing(
           "an import will not restore the shape of these fields (export their whole array or object instead)",
           ({ isReshaped }) => isReshaped,
         ),

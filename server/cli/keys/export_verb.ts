@@ -122,10 +122,6 @@ async function runExport(
     progress.stop();
   }
   for (const remark of format.remarks?.() ?? []) io.writeError(`${remark}\n`);
-  // Releases up to 0.2.0 wrote NDJSON to such a file, and scripts may expect that.
-  if (choice.format === "json" && options.format === undefined) {
-    io.writeError("wrote one JSON array; for one entry per line, use --format ndjson\n");
-  }
   if (source.leased.count > 0) {
     const keys = `${counted(source.leased.count, "key", "keys")} attached to leases`;
     io.writeError(

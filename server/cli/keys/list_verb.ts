@@ -134,9 +134,8 @@ function pathOf(
   const range = rangeOf(prefix, options);
   const query = { where, order, select, ...totalsQueryOf(options), index, explain };
   const { cursor, delimiter } = options;
-  const paging = { cursor, renew: flag(cursor !== undefined), delimiter };
   return `/v1/kv${
-    queryOf({ ...range, ...shape, ...query, ...paging, ...stalenessQuery(options) })
+    queryOf({ ...range, ...shape, ...query, cursor, delimiter, ...stalenessQuery(options) })
   }`;
 }
 

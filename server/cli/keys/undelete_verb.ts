@@ -149,13 +149,10 @@ function leaseError(
   { text, lease }: { readonly text: string; readonly lease: string },
 ): unknown {
   if (!(error instanceof CliError)) return error;
-  const isOldServer = (error.cause as { field?: string } | undefined)?.field === "keepLease";
   const reason = error.code === "lease_not_found"
     ? "which has ended"
-    : isOldServer
-    ? "and this server cannot attach it again"
     : `and cannot be attached again (${error.message})`;
-  if (!isOldServer && !/^(lease_|forbidden$|refused$)/.test(error.code)) return error;
+  if (!/^(lease_|forbidden$|refused$)/.test(error.code)) return error;
   const message = `Cannot undelete ${JSON.stringify(text)}: that version had lease ${lease}, ` +
     `${reason}; use --ttl or --no-ttl to restore it detached`;
   return new CliError(error.code, message, { cause: error });

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { pageEntryCountMax, timeoutMsMax } from "../../wire/limits.ts";
+import { timeoutMsMax } from "../../wire/limits.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "./key_argument.ts";
@@ -34,13 +34,6 @@ export async function readRange<Body = Record<string, unknown>>(
   try {
     return await client.json<Body>(path);
   } catch (error) {
-    if (error instanceof CliError && error.code === "cursor_expired" && !/[?&]renew=/.test(path)) {
-      return await readRange<Body>(io, client, `/v1/kv?${path.slice("/v1/kv?".length)}&renew=true`)
-        .catch((failure) => {
-          // Older servers cannot renew a cursor.
-          throw Object(failure.cause).parameter === "renew" ? error : failure;
-        });
-    }
     if (!(error instanceof CliError) || error.code !== "deadline_exceeded") throw error;
     const limit = `${timeoutMsMax / 60_000}m`;
     io.writeError(`the read timed out, retrying with a limit of ${limit}\n`);
@@ -76,28 +69,13 @@ export async function countRange(
   let position: CountedRange | { readonly cursor: string } = range;
   let count = 0;
   for (;;) {
-    const page = await countPage(io, client, position);
+    const shape = { keys_only: "true", count_only: "true", paged: "true" };
+    const query: ReturnType<typeof queryOf> = queryOf({ ...position, ...shape });
+    const page = await readRange(io, client, `/v1/kv${query}`);
     count += Number(page.count);
     progress.update(count);
     if (page.cursor === null) return { count, versionstamp: String(page.versionstamp) };
     position = { cursor: String(page.cursor) };
     client.retryOverload(io);
-  }
-}
-
-/** Counts one page. An older node has no paged counts, and lists the keys for the same cursor. */
-async function countPage(
-  io: CliIo,
-  client: ServerCalls,
-  position: CountedRange | { readonly cursor: string },
-): Promise<Record<string, unknown>> {
-  const read = (shape: Record<string, string>) =>
-    readRange(io, client, `/v1/kv${queryOf({ ...position, keys_only: "true", ...shape })}`);
-  try {
-    return await read({ count_only: "true", paged: "true" });
-  } catch (error) {
-    if (!(error instanceof CliError) || Object(error.cause).parameter !== "paged") throw error;
-    const page = await read({ limit: String(pageEntryCountMax) });
-    return { ...page, count: (page.entries as unknown[]).length };
   }
 }

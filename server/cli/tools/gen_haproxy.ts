@@ -138,8 +138,7 @@ function etcdSection(shape: ClusterShape, { listen, etcdListen }: HaproxyOptions
   if (targets.length === 0) {
     if (etcdListen === undefined) return "";
     throw usageError(
-      "Cannot use --etcd-listen: no node reports an etcd port, which needs release 0.4.0 and " +
-        "`serve --etcd-listen`",
+      "Cannot use --etcd-listen: no node reports an etcd port, which needs `serve --etcd-listen`",
     );
   }
   if (etcdListen === listen) throw usageError("--etcd-listen must differ from --listen");

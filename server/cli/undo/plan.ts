@@ -39,7 +39,7 @@ const aheadMicrosMax = 2_000_000;
 
 /** @throws {CliError} `not_covered`, `invalid_usage`. @throws {ArchiveError} */
 export async function planUndo(context: UndoContext, request: UndoRequest): Promise<UndoPlan> {
-  const present = await writesPage(context, request.range).catch(explainOldServer);
+  const present = await writesPage(context, request.range);
   const [version, now] = [versionOf(present.versionstamp), versionOf(present.time)];
   const tokenNames = await readTokenNames(context);
   let opening: Promise<ArchivedHistory | string> | undefined;
@@ -142,10 +142,4 @@ function tooShort(error: unknown): string {
   const earliest = versionOf(oldest) + 1;
   return `the retained history of these keys begins at ${localTimeText(earliest)} ` +
     `(--since ${versionstampText(earliest)}; \`ankylo retention set\` keeps it from moving on)`;
-}
-
-function explainOldServer(cause: unknown): never {
-  if (!(cause instanceof CliError) || cause.code !== "not_found") throw cause;
-  const message = "Cannot undo: the server is older than 0.6.0; use `ankylo restore --prefix`";
-  throw new CliError("upgrading", message, { cause });
 }

@@ -9,7 +9,7 @@
 
 const countMax = 8;
 
-/** Parses a header into `{ code, text }`. Older nodes send some warnings without a code. */
+/** Parses a header into `{ code, text }`. */
 export const parseWarnings = (header) =>
   header.split(/, (?=[a-z_]+: )/).map((line) => {
     const [, code = "", escaped] = /^(?:([a-z_]+): )?(.*)$/s.exec(line);

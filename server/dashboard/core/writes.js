@@ -23,11 +23,8 @@ export function restoredTtlMs(version, current, now = serverNow()) {
   return current?.op === "set" ? undefined : remainingMs(version, Date.parse(version.time));
 }
 
-/** Formats a TTL with at most nine digits, the limit of older nodes that a request may be forwarded to. */
 export function ttlText(ms) {
-  if (ms === undefined) return undefined;
-  if (ms < 1e9) return `${ms}ms`;
-  return ms < 1e12 ? `${Math.floor(ms / 1_000)}s` : `${Math.floor(ms / 60_000)}m`;
+  return ms === undefined ? undefined : `${ms}ms`;
 }
 
 /** Stores text. Unlike `PUT`, a transaction accepts every key and never changes the content type. */

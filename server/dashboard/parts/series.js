@@ -42,11 +42,10 @@ const failureKinds = [
 ];
 
 export function FailureChart({ series: { columns, times }, marks, children }) {
-  // Behind a load balancer, a node of an older release may respond.
   const series = failureKinds.map(([column, name, token]) => ({
     name,
     token,
-    values: columns[column] ?? times.map(() => null),
+    values: columns[column],
   }));
   return htm`<${Chart} title="Failed requests" format=${count}
     axisFormat=${(value) => Number.isInteger(value) ? tick(value) : ""} times=${times}

@@ -60,13 +60,9 @@ const shardColumns = [
 
 /** Drains a node, after a confirmation if the cluster warns of it. Returns the text to show. */
 async function drainNode(name) {
-  const predicted = await post("/v1/admin/cluster/preview", { operation: "drain", name })
-    .catch((error) => {
-      // Behind a load balancer, a node of an older release may answer.
-      if (error.code !== "not_found") throw error;
-    });
+  const predicted = await post("/v1/admin/cluster/preview", { operation: "drain", name });
   const sentences = (warnings) => warnings.map((text) => `Warning: ${text}.`);
-  const asked = sentences(predicted?.warnings ?? []);
+  const asked = sentences(predicted.warnings ?? []);
   if (asked.length > 0 && !confirm([...asked, `Drain ${name} anyway?`].join("\n"))) return;
   const { warnings = [] } = await post("/v1/admin/cluster/drain", { name });
   return warnings.length === 0

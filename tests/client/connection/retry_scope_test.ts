@@ -112,46 +112,6 @@ Deno.test("a large first write asks for the scope, which counts as no error", ()
     doesNotMatch(metrics, /class="4xx".* [1-9]/);
   }));
 
-/** A server of release 0.3.0 that responds once, and then its successor, which has no records. */
-function replacedAfter(first: Response, scope: string, executed: string[]): typeof fetch {
-  const responses = [first];
-  const respond = (init: RequestInit | undefined): Response => {
-    const given = new Headers(init?.headers).get(header);
-    const headers = { [header]: scope };
-    // Its body is cut off.
-    if (given === null) return new Response("{", { status: 428, headers });
-    if (!scope.startsWith(given)) {
-      return Response.json({ code: "retry_scope_changed", retryable: true }, {
-        status: 503,
-        headers,
-      });
-    }
-    const operations: { key: string }[] = JSON.parse(String(init?.body)).operations;
-    executed.push(...operations.map(({ key }) => key));
-    return Response.json({ results: operations.map(() => committed) });
-  };
-  return (_url, init) => Promise.resolve(responses.pop() ?? respond(init));
-}
-
-const committed = { status: 200, versionstamp: "1".repeat(20) };
-
-Deno.test("the successor of an older release gets only the rest of a batch", async () => {
-  const executed: string[] = [];
-  const results = [committed, { status: 503, code: "no_leader", retryable: true }];
-  const fetch = replacedAfter(Response.json({ results }), "b; age=0", executed);
-  await using db = connect("http://balancer", { fetch, routing: false });
-  await Promise.all([db.set("applied", 1), db.set("refused", 1)]);
-  deepEqual(executed, ["refused"]);
-});
-
-Deno.test("a node with a fast clock does not repeat a write that an older release left in doubt", async () => {
-  const executed: string[] = [];
-  const fetch = replacedAfter(new Response(null, { status: 502 }), "b; age=3000", executed);
-  await using db = connect("http://balancer", { fetch, routing: false });
-  await rejects(db.set("k", 1), { code: "unknown" });
-  deepEqual(executed, []);
-});
-
 Deno.test("a restored directory does not repeat a write in doubt", async () => {
   const folder = await Deno.makeTempDir({ prefix: "ankylo_scope_" });
   const [archive, dataDir] = [`file://${folder}/archive`, `${folder}/restored`];

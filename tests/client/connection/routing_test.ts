@@ -15,8 +15,6 @@ interface Setup extends ConnectOptions {
   /** Scheme of the advertised addresses. */
   readonly scheme?: string;
   readonly tokenRequired?: boolean;
-  /** Set for servers whose IDs are copied with their data. */
-  readonly isOlder?: boolean;
   /** Replaces a response. */
   intercept?(url: string, serve: () => Promise<Response>): Response | Promise<Response> | false;
 }
@@ -39,7 +37,6 @@ class Fixture {
       return Response.json({
         partitionKey: shardMap.rule,
         tokenRequired,
-        perProcessIds: setup.isOlder ? undefined : true,
         nodes: [..."abc"].map((id) => ({ id, url: `${scheme}://${id}` })),
         shards: this.leaders.map((leader, at) => ({ start: shardMap.hashesOf(at).start, leader })),
       });
@@ -101,7 +98,7 @@ const mapIs = (body: string, status = 200): Setup => ({
 const tls = { seeds: ["https://proxy"], scheme: "https", token: "t" };
 const cases: [name: string, setup: Setup, hosts: string][] = [
   ["routing: false", { routing: false }, unrouted],
-  ["an older server", mapIs("{}", 404), unrouted],
+  ["a proxy that hides the map", mapIs("{}", 404), unrouted],
   ["a token that may not read the map", mapIs("{}", 403), unrouted],
   ["a proxy's page instead of the map", mapIs("<html>"), unrouted],
   ["other JSON instead of the map", mapIs("{}"), unrouted],
@@ -110,9 +107,6 @@ const cases: [name: string, setup: Setup, hosts: string][] = [
   ["credentials that the client does not control", { tokenRequired: true }, unrouted],
   ["a token and TLS", tls, "a b c"],
   ["a token and aliases", { token: "t", seeds: ["http://c1", "http://b1"] }, "c1 b1 c1"],
-  ["servers whose IDs may be copies", { isOlder: true }, unrouted],
-  ["such servers and TLS", { ...tls, isOlder: true }, unrouted],
-  ["such servers and their URLs", { isOlder: true, seeds: ["http://c1", "http://b1"] }, "c1 b1 c1"],
   [
     "a supplied and an advertised address of one node",
     { seeds: ["http://c1", "http://b1"] },

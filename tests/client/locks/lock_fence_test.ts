@@ -57,23 +57,17 @@ Deno.test("fence() rejects what is neither a lock nor a lease", () =>
     return Promise.resolve();
   }));
 
-Deno.test("a lock is renewed on a server that rejects labels, and reports an overwrite", () =>
-  inVirtualWorld(async ({ join, store }) => {
-    const [older, current] = [join(), join()];
-    older.network = (input, init) =>
-      String(init?.body).includes('"label"')
-        ? Promise.resolve(Response.json({ code: "invalid_request" }, { status: 400 }))
-        : store(input, init);
-    for (const { db } of [older, current]) {
-      await db.lock("a", async ({ key, signal }) => {
-        await sleep(70_000);
-        equal(signal.aborted, false);
-        await db.delete(key);
-        await sleep(11_000);
-        deepEqual([signal.reason.code, signal.reason.problem.code], [
-          "conflict",
-          "precondition_failed",
-        ]);
-      });
-    }
+Deno.test("a renewed lock reports an overwrite", () =>
+  inVirtualWorld(async ({ join }) => {
+    const { db } = join();
+    await db.lock("a", async ({ key, signal }) => {
+      await sleep(70_000);
+      equal(signal.aborted, false);
+      await db.delete(key);
+      await sleep(11_000);
+      deepEqual([signal.reason.code, signal.reason.problem.code], [
+        "conflict",
+        "precondition_failed",
+      ]);
+    });
   }));

@@ -142,7 +142,7 @@ class OnANode(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_write_that_ran_instead_of_learning_its_scope_is_applied_once(self):
         async def run_and_lose(request):
-            # So does a proxy that removes the header, or a node before 0.4.0.
+            # So does a proxy that removes the header.
             del request.headers["prefer"]
             await self.forward(request)
             raise httpx.ReadError("planned")

@@ -49,6 +49,13 @@ testBoth("a queue delivers concurrent additions once and in order", async (db) =
   ]);
 });
 
+testBoth("an option that is false has no effect", async (db) => {
+  equal((await db.queue("q").addJob(1, { replace: false })).added, true);
+  await db.set("a", { n: 1 }, { ttl: "1h", keepTtl: false });
+  await db.merge("a", { n: 2 }, { upsert: false, where: ["n=1"], orAbsent: false });
+  deepEqual(await db.get("a"), { n: 2 });
+});
+
 testBoth("results under the IDs of a job are no jobs", async (db) => {
   const queue = db.queue("jobs");
   await db.set(`jobs/${await queue.add("first")}`, "edited");

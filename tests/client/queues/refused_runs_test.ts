@@ -11,18 +11,9 @@ interface Scene {
   advance(ms: number): void;
 }
 
-/** The fields of a release that each server does not know. */
-const unknownFields: Record<string, string[]> = {
-  "a server": [],
-  "0.4.0": ["refused"],
-  "0.2.0": ["refused", "interrupted"],
-};
-
-function testOn(kinds: string[], name: string, test: (scene: Scene) => Promise<void>): void {
-  for (const kind of kinds) {
-    Deno.test(`${name}, on ${kind}`, () =>
-      kind === "memory()" ? inMemory(test) : onServer(kind, test));
-  }
+function testBoth(name: string, test: (scene: Scene) => Promise<void>): void {
+  Deno.test(`${name}, on memory()`, () => inMemory(test));
+  Deno.test(`${name}, on a server`, () => onServer(test));
 }
 
 async function inMemory(test: (scene: Scene) => Promise<void>): Promise<void> {
@@ -37,15 +28,11 @@ async function inMemory(test: (scene: Scene) => Promise<void>): Promise<void> {
   }
 }
 
-async function onServer(kind: string, test: (scene: Scene) => Promise<void>): Promise<void> {
+async function onServer(test: (scene: Scene) => Promise<void>): Promise<void> {
   const { send, clock } = harness();
   const fetch: typeof globalThis.fetch = (input, init) => {
     const { pathname, search } = new URL(String(input));
-    const field = unknownFields[kind].find((name) => String(init?.body).includes(`"${name}":`));
-    if (field === undefined) return send(init?.method ?? "GET", pathname + search, init);
-    const problem = { status: 400, code: "invalid_request", detail: "No such field", field };
-    const headers = { "content-type": "application/problem+json" };
-    return Promise.resolve(Response.json(problem, { status: 400, headers }));
+    return send(init?.method ?? "GET", pathname + search, init);
   };
   await using db = connect("http://127.0.0.1", { fetch, ...patient });
   await test({ db, nowMs: () => clock.wallMicros() / 1_000, advance: (ms) => clock.advance(ms) });
@@ -60,46 +47,37 @@ async function run(scene: Scene, queue: Queue, options: Releasing): Promise<numb
   return Math.round(delayMs / 100) / 10;
 }
 
-const current = ["memory()", "a server"];
 const refused = { refused: true, reason: "quota" };
 
 // Guarantee: QUE-6
-testOn(
-  [...current, "0.4.0"],
-  "a refused job keeps its last attempt and waits longer each time",
-  async (scene) => {
-    const queue = scene.db.queue("q", { attempts: 2 });
-    const { jobId } = await queue.addJob(1);
-    await run(scene, queue, {});
-    for (const delayS of [0.5, 1, 2, 4, 8, 16, 32, 60, 60]) {
-      equal(
-        await run(scene, queue, refused),
-        delayS,
-      );
-    }
-    equal(await run(scene, queue, { ...refused, delay: "3s" }), 3);
-    const job = await queue.job(jobId);
-    deepEqual([job?.state, job?.tries, job?.reason], ["ready", 1, "quota"]);
-  },
-);
+testBoth("a refused job keeps its last attempt and waits longer each time", async (scene) => {
+  const queue = scene.db.queue("q", { attempts: 2 });
+  const { jobId } = await queue.addJob(1);
+  await run(scene, queue, {});
+  for (const delayS of [0.5, 1, 2, 4, 8, 16, 32, 60, 60]) {
+    equal(
+      await run(scene, queue, refused),
+      delayS,
+    );
+  }
+  equal(await run(scene, queue, { ...refused, delay: "3s" }), 3);
+  const job = await queue.job(jobId);
+  deepEqual([job?.state, job?.tries, job?.reason], ["ready", 1, "quota"]);
+});
 
 // Guarantee: QUE-6
-testOn(
-  [...current, "0.4.0", "0.2.0"],
-  "a refusal ends only a job with one attempt",
-  async ({ db }) => {
-    const queue = db.queue("q");
-    for (const attempts of [1, 2, 11]) await queue.add(attempts, { attempts });
-    for (const item of await queue.take({ limit: 3 })) ok(await queue.release(item, refused));
-    deepEqual((await queue.dead.peek()).map(({ value, reason }) => [value, reason]), [[
-      1,
-      "quota",
-    ]]);
-    equal((await queue.stats()).delayed, 2);
-  },
-);
+testBoth("a refusal ends only a job with one attempt", async ({ db }) => {
+  const queue = db.queue("q");
+  for (const attempts of [1, 2, 11]) await queue.add(attempts, { attempts });
+  for (const item of await queue.take({ limit: 3 })) ok(await queue.release(item, refused));
+  deepEqual((await queue.dead.peek()).map(({ value, reason }) => [value, reason]), [[
+    1,
+    "quota",
+  ]]);
+  equal((await queue.stats()).delayed, 2);
+});
 
-testOn(current, "refusals are shown until a run ends otherwise", async (scene) => {
+testBoth("refusals are shown until a run ends otherwise", async (scene) => {
   const queue = scene.db.queue("q");
   const shown = async (): Promise<
     unknown[]

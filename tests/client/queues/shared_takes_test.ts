@@ -117,7 +117,6 @@ const respond = (status: number, body: object): typeof fetch => () =>
   Promise.resolve(Response.json(body, { status }));
 
 const faults: Record<string, typeof fetch> = {
-  "an older server": respond(400, { code: "invalid_request", parameter: "ack" }),
   "a proxy that rejects it": respond(414, {}),
   "a full quota": respond(507, { code: "quota_exceeded" }),
   "a failed acknowledgment": respond(200, { acks: [{ status: 503 }], items: [] }),
@@ -141,7 +140,7 @@ for (const [fault, network] of Object.entries(faults)) {
       deepEqual([seen, await member.db.count({})], [[1, 2, 3, 4], 0]);
       equal(
         member.asked.filter(({ url }) => hasAcks(url)).length,
-        /older|proxy/.test(fault) ? 1 : 4,
+        /proxy/.test(fault) ? 1 : 4,
       );
     }));
 }

@@ -34,12 +34,7 @@ export async function slowRange({ scanMs = 200 } = {}): Promise<Harness> {
   return h;
 }
 
-/** Returns a `fetch` whose first `pagedCount` paged counts reach this release, and later ones an older one. */
-export function mixedFetch({ app }: Harness, pagedCount: number): typeof fetch {
-  return async (input, init) => {
-    const request = new Request(input, init);
-    return request.url.includes("paged") && pagedCount-- <= 0
-      ? Response.json({ code: "invalid_request", parameter: "paged" }, { status: 400 })
-      : await app.fetch(request);
-  };
+/** Returns a `fetch` that calls the application. */
+export function fetchOf({ app }: Harness): typeof fetch {
+  return async (input, init) => await app.fetch(new Request(input, init));
 }

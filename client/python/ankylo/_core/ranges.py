@@ -60,8 +60,7 @@ class Query:
             for entry in page.entries:
                 yield entry
             left = left - len(page.entries) if page.cursor else 0
-            # With `renew`, a slow consumer can continue for as long as the version is retained.
-            query = {"cursor": page.cursor, "renew": True}
+            query = {"cursor": page.cursor}
 
     __aiter__ = run
 

@@ -1,5 +1,5 @@
 import { equal, match } from "node:assert/strict";
-import { withNode, withStub } from "../harness.ts";
+import { withNode } from "../harness.ts";
 
 Deno.test("backup policy shows, changes and resets fields, and asks before it deletes", async () => {
   const folder = await Deno.makeTempDir();
@@ -31,14 +31,4 @@ Deno.test("backup policy shows, changes and resets fields, and asks before it de
     match(await policy("reset", "drill"), /drill never default/);
   }, { archive: `file://${folder}?incremental=never`, backupKeep: "90d" })
     .finally(() => Deno.remove(folder, { recursive: true }));
-});
-
-Deno.test("backup policy says that an older archiver must be upgraded", async () => {
-  const problem = { code: "not_found", detail: "No such path for POST" };
-  const headers = { "content-type": "application/problem+json" };
-  await withStub(() => Response.json(problem, { status: 404, headers }), async (run) => {
-    for (const words of [["show"], ["set", "--keep", "1d", "--yes"]]) {
-      match((await run(["backup", "policy", ...words])).stderr, /finish the upgrade/);
-    }
-  });
 });

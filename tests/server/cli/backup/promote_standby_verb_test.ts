@@ -1,9 +1,9 @@
-import { deepEqual, doesNotMatch, equal, match } from "node:assert/strict";
+import { doesNotMatch, equal, match } from "node:assert/strict";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { versionMax } from "../../../../storage/mod.ts";
 import { isLongRun, isSweep } from "../../../support/share.ts";
 import { writeArchive } from "../archive_folder.ts";
-import { withNode, withStub } from "../harness.ts";
+import { withNode } from "../harness.ts";
 
 Deno.test("promote-standby ends `serve --follow`: writes are refused before, and taken after it", async () => {
   const archive = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
@@ -83,24 +83,6 @@ Deno.test(
     }, { follow: `file://${folder}/archive` });
   },
 );
-
-Deno.test("promote-standby sends no dry run and no target to the route of an older server", async () => {
-  // With `paused`, the first request has reached a newer node than the second.
-  for (const standby of [{}, { paused: false }]) {
-    const paths: string[] = [];
-    await withStub(({ path }) => {
-      paths.push(path);
-      if (path === "/v1/admin/standby") return Response.json(standby);
-      return Response.json({ code: "not_found", detail: "No such route" }, { status: 404 });
-    }, async (run) => {
-      for (const flags of [["--dry-run"], ["--to", "latest"]]) {
-        equal((await run(["promote-standby", ...flags])).exitCode, 1);
-      }
-    });
-    equal(paths.length, "paused" in standby ? 4 : 2);
-    deepEqual(paths.filter((path) => path.endsWith("/promote")), []);
-  }
-});
 
 Deno.test(
   "a rehearsal serves etcd clients only with --serve-etcd, and never passes for the primary",

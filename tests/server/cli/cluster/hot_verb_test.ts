@@ -9,6 +9,7 @@ Deno.test("hot shows keys and prefixes, most first", async () => {
       perSecond: 2,
     }],
     prefixes: [{ prefix: "user/", perSecond: 1_300 }],
+    contended: [],
   };
   await withStub(() => Response.json(answer), async (run, sent) => {
     const { stdout } = await run(["hot", "--limit", "5"]);
@@ -21,7 +22,7 @@ Deno.test("hot shows keys and prefixes, most first", async () => {
 });
 
 Deno.test("hot says that nothing is asked for often", async () => {
-  await withStub(() => Response.json({ keys: [], prefixes: [] }), async (run) => {
+  await withStub(() => Response.json({ keys: [], prefixes: [], contended: [] }), async (run) => {
     equal((await run(["hot"])).stdout, "no hot keys or prefixes\n");
   });
 });

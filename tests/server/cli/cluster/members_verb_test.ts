@@ -48,7 +48,7 @@ Deno.test("members and status show how many placed shards each member holds", as
     { ...member, name: "node2", alive: false, shardCount: 0, comingCount: 2 },
   ];
   for (const replicas of [3, null]) {
-    const answer = { ...cluster, members, replicas, node: "node1", statistics: {} };
+    const answer = { ...cluster, members, replicas, node: "node1", threads: [] };
     await withStub(() => Response.json(answer), async (run) => {
       for (const verb of ["members", "status"]) {
         const { stdout } = await run([verb]);
@@ -211,20 +211,6 @@ Deno.test("drain and remove print warnings once, and --dry-run changes nothing",
       deepEqual([dry.exitCode, dry.stderr, posted()], [0, "warning: zone a\n", ["preview"]]);
     });
   }
-});
-
-Deno.test("remove works on a server without previews, where --dry-run fails", async () => {
-  const answer = (request: { method: string; path: string }) =>
-    request.path.endsWith("/preview")
-      ? Response.json({ code: "not_found", detail: "Unknown cluster operation" }, { status: 404 })
-      : ordered({ done: true })(request);
-  await withStub(answer, async (run, sent) => {
-    const dry = await run(["remove", "n1", "--dry-run"]);
-    deepEqual([dry.exitCode, sent.length], [1, 1]);
-    match(dry.stderr, /not_found: .*0\.3\.0/);
-    const { exitCode, stderr } = await run(["remove", "n1"]);
-    deepEqual([exitCode, stderr], [0, ""]);
-  });
 });
 
 const orders: [string[], string][] = [

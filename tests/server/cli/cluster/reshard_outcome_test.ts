@@ -40,32 +40,24 @@ async function listed(run: RunVerb, name: "shards" | "events"): Promise<readonly
   return JSON.parse((await run([name, "-o", "json"])).stdout)[name];
 }
 
-const servers: Readonly<Record<string, (event: Event) => Event>> = {
-  "by its outcome, whatever the reason says": (event) => ({ ...event, reason: "reworded" }),
-  "on an older server that sends no outcome": (event) => ({ ...event, outcome: undefined }),
-};
-
-for (const [title, edit] of Object.entries(servers)) {
-  Deno.test(`split and merge detect an aborted job ${title}`, async () => {
-    await withNode(async (run, { url }) => {
-      for (const [kind, count] of [["split", 1], ["merge", 2]] as const) {
-        let result: CliOutcome;
-        let tryCount = 0;
-        // The job may complete before the cancellation arrives.
-        do {
-          const ids = (await listed(run, "shards")).slice(0, count).map(({ id }) => String(id));
-          result = await runCancelled([kind, ...ids], url, edit);
-        } while (result.exitCode === 0 && ++tryCount < 100);
-        equal(result.exitCode, 1);
-        match(result.stderr, new RegExp(`^ankylo: ${kind}_failed: `));
-        const events = (await listed(run, "events")).filter((event) => event.kind === kind);
-        deepEqual([events[0].outcome, events.at(-1)?.outcome], [null, "aborted"]);
-        // Released CLIs wait for this phrase.
-        match(String(events.at(-1)?.reason), / is given up: /);
-      }
-    }, { shards: "4" });
-  });
-}
+Deno.test("split and merge detect an aborted job by its outcome, whatever the reason says", async () => {
+  const edit = (event: Event): Event => ({ ...event, reason: "reworded" });
+  await withNode(async (run, { url }) => {
+    for (const [kind, count] of [["split", 1], ["merge", 2]] as const) {
+      let result: CliOutcome;
+      let tryCount = 0;
+      // The job may complete before the cancellation arrives.
+      do {
+        const ids = (await listed(run, "shards")).slice(0, count).map(({ id }) => String(id));
+        result = await runCancelled([kind, ...ids], url, edit);
+      } while (result.exitCode === 0 && ++tryCount < 100);
+      equal(result.exitCode, 1);
+      match(result.stderr, new RegExp(`^ankylo: ${kind}_failed: `));
+      const events = (await listed(run, "events")).filter((event) => event.kind === kind);
+      deepEqual([events[0].outcome, events.at(-1)?.outcome], [null, "aborted"]);
+    }
+  }, { shards: "4" });
+});
 
 Deno.test("the last event of a finished split has the outcome completed", async () => {
   await withNode(async (run) => {

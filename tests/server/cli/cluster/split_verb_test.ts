@@ -26,7 +26,7 @@ const ranges = [{ start: 0, end: 2 ** 31 }, { start: 2 ** 31, end: 2 ** 32 }];
 
 Deno.test("split fails with the reason if the job is given up", async () => {
   const reason = "the split of shard 1 is given up: the disk is full";
-  const events = [{ sequence: 7, kind: "split", reason }];
+  const events = [{ sequence: 7, kind: "split", outcome: "aborted", reason }];
   await withStub(() => Response.json({ ranges, events, shards: [shard] }), async (run, sent) => {
     const { stderr } = await run(["split", "1"]);
     match(stderr, /is given up: the disk is full/);

@@ -31,7 +31,7 @@ Deno.test("status shows what the cluster knows of a node that does not answer", 
   };
   const members = [member, { ...member, name: "node2", alive: false, lagEntries: null }];
   const cluster = { shardLeaders: [null], metaLeader: null, members };
-  const status = { node: "node3", version: "1.2.3", uptimeMs: 1, statistics: {} };
+  const status = { node: "node3", version: "1.2.3", uptimeMs: 1, threads: [] };
   const answer = ({ path }: { path: string }) =>
     Response.json(path === "/v1/status" ? status : cluster);
   await withStub(answer, async (run) => {
@@ -45,7 +45,6 @@ Deno.test("status names the threads, and the advice", async () => {
   const load = { busyRatio: 0.93, delayMs: 4, cpuSeconds: 1.25, requestCount: 7, restartCount: 2 };
   const status = {
     node: "a",
-    statistics: {},
     threads: [{ name: "front1", ...load }],
     advice: "go",
   };
@@ -73,7 +72,7 @@ Deno.test("status counts the leaders and the data of all threads of a node", asy
 
 Deno.test("status says which layout the leaders have, and why", async () => {
   const leaders = { layout: "spread", cause: "upgrade", reason: "b runs an older version" };
-  const answer = { node: "a", statistics: {}, members: [], shardLeaders: [], leaders };
+  const answer = { node: "a", threads: [], members: [], shardLeaders: [], leaders };
   await withStub(() => Response.json(answer), async (run) => {
     match((await run(["status"])).stdout, /\nleaders are spread: b runs an older version\n/);
     deepEqual(JSON.parse((await run(["status", "-o", "json"])).stdout).leaders, leaders);
@@ -102,7 +101,7 @@ Deno.test("status tries the next URL where none listens at the first", async () 
 
 Deno.test("status names what needs somebody, and a standby, or does without", async () => {
   const problems = [{ code: "disk_full", severity: "critical", detail: "The disk of a is full" }];
-  const answer = { node: "a", statistics: {}, members: [], shardLeaders: [] };
+  const answer = { node: "a", threads: [], members: [], shardLeaders: [] };
   let overview = () => Response.json({ problems, standby: { from: "s3://b" } });
   await withStub(
     ({ path }) => path === "/v1/overview" ? overview() : Response.json(answer),
@@ -121,11 +120,10 @@ Deno.test("status names what needs somebody, and a standby, or does without", as
 
 Deno.test("status --strict fails on a warning and on an unknown state, after its usual output", async () => {
   const member = { name: "a", state: "voter", alive: true, url: "", lagEntries: 0 };
-  const known = { node: "a", statistics: {}, members: [member], shardLeaders: [] };
+  const known = { node: "a", threads: [], members: [member], shardLeaders: [] };
   const warning = { severity: "warning", detail: "It is late" };
   const cases = [
-    // An older server does not say who has reported.
-    [{ problems: [], nodes: [{ name: "a" }] }, /^$/],
+    [{ problems: [], nodes: [{ name: "a", reported: true }] }, /^$/],
     [{ problems: [warning] }, /^ankylo: unhealthy: .*1 problem\n/],
     [{ problems: [], nodes: [{ name: "b", reported: false }] }, /health_unknown: .*b did not/],
     [{ problems: [], removed: "a was removed" }, /health_unknown: .*a was removed/],

@@ -114,15 +114,6 @@ Deno.test("top escapes control characters, and warns of missing members", async 
   });
 });
 
-Deno.test("top names the version that it needs", async () => {
-  const problem = { status: 404, code: "not_found", detail: "No such path for GET" };
-  await withStub(() => Response.json(problem, { status: 404 }), async (run) => {
-    const { exitCode, stderr } = await run(["top"]);
-    equal(exitCode, 1);
-    match(stderr, /not_found: .*0\.6\.0/);
-  });
-});
-
 function times(count: number, call: (at: number) => Promise<unknown>): Promise<unknown> {
   return Promise.all(Array.from({ length: count }, (_, at) => call(at)));
 }

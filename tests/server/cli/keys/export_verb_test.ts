@@ -146,8 +146,6 @@ Deno.test("export --columns round-trips through import, and writes the format th
         (await run(["export", "=/10", "--format", format])).stdout,
       );
     }
-    const array = await run(["export", "=/10", "--file", `${folder}/e.json`]);
-    match(array.stderr, /one JSON array.*--format ndjson/);
   }));
 
 Deno.test("export --columns reads paths as queries do", () =>
@@ -175,12 +173,12 @@ Deno.test("export --columns reads paths as queries do", () =>
     const reshaped = await exported("items.sku,items.n,items.1.sku");
     match(reshaped.stdout, /\n"k","\[""s"",""t""\]","\[6\]","t"\r/);
     match(reshaped.stderr, /not restore the shape .*: items.sku, items.n, items.1.sku\n/);
-    const former = await exported("c.d,items.length");
-    match(former.stdout, /\n"k",5,2\r/);
-    match(former.stderr, /^warning: .*: c.d, items.length$/m);
+    const missing = await exported("c.d,items.length");
+    match(missing.stdout, /\n"k",,\r/);
+    match(missing.stderr, /no exported value has these fields: c.d, items.length$/m);
     equal((await exported('a.b,"a".b')).exitCode, 2);
     await run(["put", "k", "[7]", "-t", "json"]);
-    match((await exported("0")).stdout, /\n"k",7\r/);
+    match((await exported(".")).stdout, /\n"k","\[7\]"\r/);
     await run(["put", "k", '{"a":"\\ud800"}', "-t", "json"]);
     match((await exported("a")).stderr, /unpaired surrogates .* 1 string/);
   }));

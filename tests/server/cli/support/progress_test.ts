@@ -107,18 +107,16 @@ Deno.test("split and move follow a job through failed polls, and beyond the firs
   }
 });
 
-Deno.test("split asks for all 1,024 shards, and for 1,000 if an older node refuses that", async () => {
+Deno.test("split asks for all 1,024 shards", async () => {
   const shard = { id: 1_024, start: 0, end: 8, sizeBytes: 1, replicas: [] };
-  for (const limitMax of [1_024, 1_000]) {
-    await withStub(({ method, path }) => {
-      if (method === "POST") return Response.json({ ranges: [shard] });
-      if (path.startsWith("/v1/events")) return Response.json({ events: [] });
-      if (path === "/v1/shards") return Response.json({ count: 1_024, shards: [] });
-      if (path.endsWith(`=${limitMax}`)) return Response.json({ count: 1_024, shards: [shard] });
-      return Response.json({ status: 400, code: "invalid_request" }, { status: 400 });
-    }, async (run) => {
-      const { exitCode, stderr } = await run(["split", "1", "--output", "json"]);
-      equal(exitCode, 0, stderr);
-    });
-  }
+  await withStub(({ method, path }) => {
+    if (method === "POST") return Response.json({ ranges: [shard] });
+    if (path.startsWith("/v1/events")) return Response.json({ events: [] });
+    if (path === "/v1/shards") return Response.json({ count: 1_024, shards: [] });
+    if (path.endsWith("=1024")) return Response.json({ count: 1_024, shards: [shard] });
+    return Response.json({ status: 400, code: "invalid_request" }, { status: 400 });
+  }, async (run) => {
+    const { exitCode, stderr } = await run(["split", "1", "--output", "json"]);
+    equal(exitCode, 0, stderr);
+  });
 });

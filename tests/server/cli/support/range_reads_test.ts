@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { mixedFetch, slowKeyCount, slowRange } from "../../../support/server/slow_range.ts";
+import { fetchOf, slowKeyCount, slowRange } from "../../../support/server/slow_range.ts";
 import { cli, type RunVerb, withStub } from "../harness.ts";
 
 async function withFetch(
@@ -14,21 +14,18 @@ async function withFetch(
   await test((args, io) => cli([...args, "--url", `http://127.0.0.1:${server.addr.port}`], io));
 }
 
-Deno.test("list --count completes a long count with progress, also with older nodes", async () => {
-  const h = await slowRange();
-  for (const pagedCount of [0, 1, Infinity]) {
-    await withFetch(mixedFetch(h, pagedCount), async (run) => {
-      const { stdout, stderr } = await run(["list", "k", "-c", "-o", "json"], { isTerminal: true });
-      const { count, ...rest } = JSON.parse(stdout);
-      deepEqual([count, Object.keys(rest)], [slowKeyCount, ["versionstamp"]]);
-      match(stderr, /400 keys counted/);
-    });
-  }
+Deno.test("list --count completes a long count with progress", async () => {
+  await withFetch(fetchOf(await slowRange()), async (run) => {
+    const { stdout, stderr } = await run(["list", "k", "-c", "-o", "json"], { isTerminal: true });
+    const { count, ...rest } = JSON.parse(stdout);
+    deepEqual([count, Object.keys(rest)], [slowKeyCount, ["versionstamp"]]);
+    match(stderr, /400 keys counted/);
+  });
 });
 
 Deno.test("list, export and del finish although reads outlast the default time limit", async () => {
   for (const isTerminal of [false, true]) {
-    await withFetch(mixedFetch(await slowRange({ scanMs: 8_000 }), Infinity), async (run) => {
+    await withFetch(fetchOf(await slowRange({ scanMs: 8_000 })), async (run) => {
       match((await run(["list", "k", "--limit", "1"])).stdout, /k1000/);
       match((await run(["export", "k"], { isTerminal })).stderr, /exported 400 entries/);
       match((await run(["del", "-p", "k"])).stderr, /400 keys .*use --yes/);

@@ -1,6 +1,6 @@
 import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
-import { withNode, withStub } from "../harness.ts";
+import { withNode } from "../harness.ts";
 import { Commands, undoAround, users } from "./commands.ts";
 
 const accessToken = "a".repeat(32);
@@ -228,17 +228,6 @@ test("a quota stops an undo, which continues once it is lifted", async (db) => {
   await db.text(`${/continue with: ankylo (.*)/.exec(text)?.[1]} -y`);
   deepEqual(await db.values("u/0"), { "u/0": before["u/0"] });
 });
-
-Deno.test("undo names the alternative for a server of an earlier release", () =>
-  withStub(
-    () => Response.json({ status: 404, code: "not_found" }, { status: 404 }),
-    async (run) => {
-      match(
-        await new Commands(run).text("undo -p u/ --since 5m", 1),
-        /upgrading: .*restore --prefix/,
-      );
-    },
-  ));
 
 test("the previews of undo and restore show the keys whose unique value is taken", async (db) => {
   await db.write(users(6, (email) => ({ email })));

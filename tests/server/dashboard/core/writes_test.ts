@@ -1,5 +1,5 @@
-import { deepEqual, equal } from "node:assert/strict";
-import { remainingMs, restoredTtlMs, ttlText } from "../../../../server/dashboard/core/writes.js";
+import { equal } from "node:assert/strict";
+import { remainingMs, restoredTtlMs } from "../../../../server/dashboard/core/writes.js";
 
 const value = (expiresMs?: number) => ({
   op: "set",
@@ -13,8 +13,4 @@ Deno.test("restoredTtlMs() never makes an expiring key permanent", () => {
   equal(restoredTtlMs(value(50), { op: "expire" }, 100), 40);
   equal(restoredTtlMs(value(50), value(), 100), undefined);
   equal(remainingMs(value(50), 100), 1);
-});
-
-Deno.test("ttlText() covers the whole range with nine digits", () => {
-  deepEqual([1, 30 * 864e5, 36_500 * 864e5].map(ttlText), ["1ms", "2592000s", "52560000m"]);
 });

@@ -5,7 +5,7 @@ import { countRead } from "../../../../sharding/shard/reads/scan.ts";
 import { placedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { servingCount } from "../../../support/server/application.ts";
 import { clientOf } from "../../../support/server/cluster_client.ts";
-import { mixedFetch, slowKeyCount, slowRange } from "../../../support/server/slow_range.ts";
+import { fetchOf, slowKeyCount, slowRange } from "../../../support/server/slow_range.ts";
 
 Deno.test("a count that times out names a header with which it succeeds", async () => {
   const h = await slowRange();
@@ -48,12 +48,10 @@ Deno.test("paged is rejected unless it counts a plain range", async () => {
   }
 });
 
-Deno.test("the client completes a long count, also with older nodes", async () => {
+Deno.test("the client completes a long count", async () => {
   const h = await slowRange();
-  for (const pagedCount of [0, 1, Infinity]) {
-    await using db = connect("http://127.0.0.1", { fetch: mixedFetch(h, pagedCount) });
-    equal(await db.count({ prefix: "k", start: "k1001" }), slowKeyCount - 1);
-  }
+  await using db = connect("http://127.0.0.1", { fetch: fetchOf(h) });
+  equal(await db.count({ prefix: "k", start: "k1001" }), slowKeyCount - 1);
 });
 
 Deno.test("a timeout in the call limits all pages of a count", async () => {
