@@ -109,13 +109,6 @@ export const apiBugs: readonly PlantedBug[] = [
     tests: queue,
   },
   {
-    name: "a member with an older program gets a command that it stops at",
-    file: "sharding/shard/commands/mutation.ts",
-    find: "newest < 0 ?",
-    replace: "newest < Infinity ?",
-    tests: ["tests/server/node/node_test.ts"],
-  },
-  {
     name: "a queue takes the version of an idle database for the time",
     file: "server/queues/line.ts",
     find: "looking = this.#lookNow(memory)",

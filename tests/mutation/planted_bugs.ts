@@ -30,6 +30,7 @@ import { partitionBugs } from "./partition_bugs.ts";
 import { rightsBugs } from "./rights_bugs.ts";
 import { checkBugs } from "./check_bugs.ts";
 import { batchBugs } from "./batch_bugs.ts";
+import { legacyCommandBugs } from "./legacy_command_bugs.ts";
 import { patchBugs } from "./patch_bugs.ts";
 import { roundBugs } from "./round_bugs.ts";
 import { ruleBugs } from "./rule_bugs.ts";
@@ -700,6 +701,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...roundBugs,
   ...checkBugs,
   ...patchBugs,
+  ...legacyCommandBugs,
   ...batchBugs,
   ...ruleBugs,
   ...queryBugs,

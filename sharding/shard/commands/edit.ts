@@ -1,7 +1,5 @@
 /**
- * Edits: the mutations that change a value and keep its time to live, or its counters. They need the protocol feature
- * `patches`, except that `merge_upsert` needs `upserts`, `set_counted` needs `etcd`, and a patch with a TTL needs
- * `patchTtls`.
+ * Edits: the mutations that change a value and keep its time to live, or its counters.
  *
  * ```
  * u8 12 | u8 0 merge, 1 patch, 2 overwrite, 3 field_add, 4 field_min, 5 field_max, 6 merge_upsert,
@@ -109,11 +107,6 @@ export function isEdit<Given extends { readonly op: string }>(
   mutation: Given,
 ): mutation is Extract<Given, { readonly op: Edit["op"] }> {
   return opSet.has(mutation.op);
-}
-
-/** Returns whether a mutation is a merge or a patch that sets a TTL. */
-export function isPatchWithTtl(mutation: Mutation): boolean {
-  return "patch" in mutation && mutation.ttlMicros !== undefined;
 }
 
 /** Returns the error for a mutation that a switch has no case for. The call compiles only if there is none. */
@@ -360,4 +353,9 @@ function envelopeFor(head: EnvelopeHead, sizeBytes: number): Uint8Array {
 
 function bodyOf(envelope: Uint8Array): Uint8Array {
   return envelope.subarray(valueBodyStart(envelope, 0, envelope.length));
+}
+
+/** Returns whether a mutation is a merge or a patch that sets a TTL. */
+function isPatchWithTtl(mutation: Mutation): boolean {
+  return "patch" in mutation && mutation.ttlMicros !== undefined;
 }

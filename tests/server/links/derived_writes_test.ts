@@ -90,3 +90,18 @@ Deno.test("An append is a derived write through a node that lacks its shard", {
   await all.settled();
   for (const site of [a, b]) deepEqual(await listedKeys(site), ["a0", ...a.nodes.keys()].sort());
 });
+
+Deno.test("A cluster's first append and sum are derived writes, also while a member is unseen", async () => {
+  await using all = await LinkedClusters.open({ a: { nodeCount: 3 }, b: {} });
+  const [a, b] = all.sites.values();
+  await all.link("a", "b");
+  await all.settled();
+  await a.stop();
+  await a.start(["a1", "a2"]);
+  all.cut("a", "b");
+  const first = updates.filter(({ op }) => op === "append" || op === "kv_sum");
+  for (const site of [a, b]) await run(site, first);
+  all.heal();
+  await all.settled();
+  for (const site of [a, b]) deepEqual(await listedKeys(site), ["append", "sum"]);
+});

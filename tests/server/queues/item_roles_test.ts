@@ -207,14 +207,8 @@ Deno.test("each key of a transaction gets its own role", async () => {
   }
 });
 
-Deno.test("under protocol 18, computed values with different roles become copies", async () => {
-  using cluster = await LeaseCluster.open({ ...alone, protocolVersion: 18, isPinned: true });
-  deepEqual(await typesAfter(cluster, "a", { op: "set", value: {} }), ownRoles);
-  deepEqual(await typesAfter(cluster, "b", upsert), Array(3).fill(";ankylo-copy"));
-});
-
-Deno.test("under protocol 18, a receipt that is computed beside another result stays one", async () => {
-  using cluster = await LeaseCluster.open({ ...alone, protocolVersion: 18, isPinned: true });
+Deno.test("a receipt that is computed beside another result stays one", async () => {
+  using cluster = await LeaseCluster.open(alone);
   await cluster.ok("POST queue/q", 1);
   const { jobId } = await cluster.ok("POST queue/q/take?for=1h");
   const mutations = ["q", "paid"].map((prefix) => ({ ...upsert, key: `${prefix}/${jobId}` }));

@@ -4,15 +4,15 @@ import { simulation } from "../../../storage/env/buggify.ts";
 import { isSweep } from "../../support/share.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
 import { type SiteOptions, Sites } from "../switchover/sites.ts";
+import { withoutBatchCommands } from "../../support/sharding/unbatched.ts";
 
-const shapes: readonly SiteOptions[] = [
+const shapes: readonly (SiteOptions & { readonly isUnbatched?: true })[] = [
   { nodeCount: 3, shardCount: 4 },
   { nodeCount: 3, shardCount: 1 },
   { nodeCount: 4, shardCount: 2, replicaCount: 3 },
-  { nodeCount: 3, shardCount: 2, protocolVersion: 16 },
   // Without batch commands, the order depends on the queue of each key.
-  { nodeCount: 3, shardCount: 4, protocolVersion: 18 },
-  { nodeCount: 3, shardCount: 1, protocolVersion: 18 },
+  { nodeCount: 3, shardCount: 4, isUnbatched: true },
+  { nodeCount: 3, shardCount: 1, isUnbatched: true },
 ];
 
 /** Checks that concurrent additions to a new key all succeed, once each and in the order of the calls. */
@@ -24,6 +24,7 @@ async function addAtOnce(db: Client, key: string, count: number): Promise<void> 
 
 Deno.test("concurrent writes to one key succeed through every node of a distant cluster", async () => {
   for (const shape of isSweep ? shapes : [shapes[0], shapes[3]]) {
+    using _ = shape.isUnbatched && withoutBatchCommands();
     const sites = new Sites(1);
     const clients = new SiteClients(sites);
     await sites.run(() =>
@@ -32,8 +33,7 @@ Deno.test("concurrent writes to one key succeed through every node of a distant 
         await sites.clock.sleep(10_000);
         for (const url of urlsOf(site)) {
           const db = clients.connect([url], { routing: false });
-          // One at a time, as under protocol 16, 600 would outlast the default timeout.
-          await addAtOnce(db, url, shape.protocolVersion === 16 ? 60 : 600);
+          await addAtOnce(db, url, 600);
         }
       })
     );
@@ -43,6 +43,8 @@ Deno.test("concurrent writes to one key succeed through every node of a distant 
 // Guarantee: REQ-3
 Deno.test("retries keep the order of a key's writes through locks, refusals, lost responses and crashes", async () => {
   for (let seed = 0; seed < (isSweep ? 12 : 1); seed++) {
+    const shape = shapes[seed % shapes.length];
+    using _unbatched = shape.isUnbatched && withoutBatchCommands();
     const sites = new Sites(seed);
     const { clock, random } = sites;
     const clients = new SiteClients(sites);
@@ -50,7 +52,7 @@ Deno.test("retries keep the order of a key's writes through locks, refusals, los
     await sites.run(() =>
       clients.enter(async () => {
         const site = await sites.open("east", {
-          ...shapes[seed % shapes.length],
+          ...shape,
           isArchiving: false,
           peerDelayMs: 5,
         });

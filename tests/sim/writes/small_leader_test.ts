@@ -7,7 +7,7 @@ import { type SiteOptions, Sites } from "../switchover/sites.ts";
 const shapes: readonly SiteOptions[] = [
   { nodeCount: 4, shardCount: 2, replicaCount: 3 },
   { nodeCount: 5, shardCount: 1 },
-  { nodeCount: 5, shardCount: 4, replicaCount: 3, protocolVersion: 16 },
+  { nodeCount: 5, shardCount: 4, replicaCount: 3 },
 ];
 
 Deno.test("small nodes serve a burst of forwarded writes and transactions, each once", async () => {

@@ -1,8 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { mergeType, patchType } from "../../../../server/wire/forms.ts";
 import { packMessage } from "../../../../server/wire/message_pack.ts";
-import { isLongRun } from "../../../support/share.ts";
-import { withNode } from "../../cli/harness.ts";
 import { PatchClient, type Reply, withClient } from "./patch_client.ts";
 
 const json = "application/json";
@@ -199,44 +197,3 @@ Deno.test("Invalid JSON that is declared as JSON is stored with a warning, in ev
     equal(warningOf(await client.put("k", large)), "");
     match(warningOf(await client.put("k", large.slice(0, -1))), /^invalid_json: /);
   }));
-
-Deno.test("Under peer protocol 15, guards still protect text, and upserts are refused", {
-  ignore: !isLongRun,
-}, () =>
-  withNode(async (_run, { url }) => {
-    const client = new PatchClient((path, init) => fetch(url + new URL(path).pathname, init));
-    await client.put("text", '{"state":"shipped"}', "text/plain");
-    await client.put("document", '{"value":1}');
-    await client.put("n", "0");
-    const outcomeOf = async (
-      check: { key: string; where: string[]; orAbsent?: true },
-      mutation: object = { op: "delete" },
-    ) => {
-      const reply = await client.post("txn", {
-        checks: [check],
-        mutations: [{ ...mutation, key: check.key }],
-      });
-      return [reply.json.code ?? reply.status, warningOf(reply).split(":")[0]].join(" ").trim();
-    };
-    deepEqual([
-      await outcomeOf({ key: "text", where: ["state!=shipped"] }),
-      await outcomeOf({ key: "document", where: ["value!=0"] }),
-      await outcomeOf({ key: "n", where: ["value!=0"] }),
-      await outcomeOf({ key: "none", where: ["a=1"], orAbsent: true }),
-      await outcomeOf({ key: "n", where: [] }, { op: "merge", value: {}, upsert: true }),
-    ], ["check_failed not_a_document", "200", "upgrading", "upgrading", "upgrading"]);
-  }, { peerProtocol: "15" }));
-
-Deno.test(
-  "Under peer protocol 16, only an upsert with a TTL is refused",
-  { ignore: !isLongRun },
-  () =>
-    withNode(async (_run, { url }) => {
-      const client = new PatchClient((path, init) => fetch(url + new URL(path).pathname, init));
-      const upsert = { op: "merge", key: "a", value: {}, upsert: true };
-      const timed = { ...upsert, ttl: "1h" };
-      equal((await client.post("txn", { mutations: [upsert] })).status, 200);
-      equal((await client.post("txn", { mutations: [timed] })).json.code, "upgrading");
-      match((await client.post("batch", { operations: [timed] })).text, /"upgrading"/);
-    }, { peerProtocol: "16" }),
-);

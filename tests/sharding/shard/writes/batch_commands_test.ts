@@ -16,6 +16,7 @@ import {
   textsAt,
 } from "../../resharding/resharded_cluster.ts";
 import { commit, placedCluster, restart, unplacedCluster } from "../../router/placed_cluster.ts";
+import { withoutBatchCommands } from "../../../support/sharding/unbatched.ts";
 
 type Results = readonly BatchOperationResult[];
 
@@ -29,13 +30,6 @@ function send(
 ): Promise<Results> {
   const { node, soon, scheduler } = cluster.member(name);
   return scheduler.until(node.database.batch(operations, { ...soon, ...options }));
-}
-
-/** Sends a first batch, which enables batch commands if all members support them. */
-async function enable(cluster: ArchivedCluster): Promise<ArchivedCluster> {
-  await send(cluster, [{ op: "delete", key: "x" }, { op: "delete", key: "y" }]);
-  await cluster.run(500);
-  return cluster;
 }
 
 async function batchCommandCount(cluster: ArchivedCluster, name = "a"): Promise<number> {
@@ -54,7 +48,7 @@ function json(value: unknown): ReturnType<typeof text> {
 }
 
 Deno.test("A batch is one command per shard, and any node repeats its results after a split or merge", async () => {
-  await using cluster = await enable(await unplacedCluster());
+  await using cluster = await unplacedCluster();
   const first = await send(cluster, adds, { request });
   equal(await batchCommandCount(cluster), 2);
   const quota = new ShardError("disk_full", "Cannot write");
@@ -77,7 +71,7 @@ Deno.test("A batch is one command per shard, and any node repeats its results af
 });
 
 Deno.test("A merge keeps what both halves of a split have added to a batch record", async () => {
-  await using cluster = await enable(await unplacedCluster({ shardCount: 1 }));
+  await using cluster = await unplacedCluster({ shardCount: 1 });
   const quota = new ShardError("disk_full", "Cannot write");
   let applied: Results = [];
   const applyUpTo = async (count: number): Promise<void> => {
@@ -103,7 +97,7 @@ Deno.test("A merge keeps what both halves of a split have added to a batch recor
 });
 
 Deno.test("A batch that was planned before a split writes each key in its new shard", async () => {
-  await using cluster = await enable(await unplacedCluster({ shardCount: 1 }));
+  await using cluster = await unplacedCluster({ shardCount: 1 });
   const control = cluster.member().node.cluster;
   const outdated = control.shardMap;
   await reshard(cluster, { kind: "split", shard: 1 });
@@ -117,46 +111,32 @@ Deno.test("A batch that was planned before a split writes each key in its new sh
   deepEqual(await textsAt(cluster), all("2"));
 });
 
-Deno.test("A batch applies once across a rolling upgrade, and after a member is pinned again", async () => {
-  await using cluster = await enable(await unplacedCluster({ protocolVersion: 18 }));
-  const pin = async (name: string, protocolVersion: number): Promise<void> => {
-    await cluster.start([[name, cluster.kill(name)]], { isArchiving: false, protocolVersion });
-    await cluster.run(3_000);
+Deno.test("A batch applies once, whether its retry or its first attempt has batch commands", async () => {
+  await using cluster = await unplacedCluster();
+  const sendUnbatched = async (options: Partial<BatchOptions>): Promise<Results> => {
+    using _ = withoutBatchCommands();
+    return await send(cluster, adds, options);
   };
-  const first = await send(cluster, adds, { request });
-  for (const name of cluster.names) {
-    equal(await batchCommandCount(cluster), 0);
-    await pin(name, 19);
-    deepEqual(await send(await enable(cluster), adds, { request }), first);
-  }
+  const first = await sendUnbatched({ request });
+  equal(await batchCommandCount(cluster), 0);
+  deepEqual(await send(cluster, adds, { request }), first);
   const second = await send(cluster, adds, { request: identity(2, 2) });
   equal(await batchCommandCount(cluster), 4);
-  await pin("c", 18);
-  deepEqual(await send(cluster, adds, { request: identity(2, 2) }), second);
+  deepEqual(await sendUnbatched({ request: identity(2, 2) }), second);
   deepEqual([await batchCommandCount(cluster), await textsAt(cluster)], [4, all("2")]);
 });
 
-Deno.test("A batch does not end the option to downgrade while an older member is down", async () => {
-  await using cluster = await unplacedCluster({ protocolVersion: 18 });
-  const upgrade = async (name: string, image = cluster.kill(name)): Promise<void> => {
-    await cluster.start([[name, image]], { isArchiving: false, protocolVersion: 19 });
-    await cluster.run(3_000);
-  };
-  await upgrade("a");
-  const image = cluster.kill("c");
-  // Node a has seen the version of c, and b has forgotten it.
-  await upgrade("b");
-  for (const name of ["a", "b", "a", "b"]) {
-    deepEqual(outcomesOf(await send(cluster, adds, { name })), all("committed"));
-    equal(await batchCommandCount(cluster), 0);
-  }
-  await upgrade("c", image);
-  await send(await enable(cluster), adds);
+Deno.test("The first batch has batch commands, also while a member is unseen", async () => {
+  await using cluster = await unplacedCluster();
+  cluster.kill("c");
+  await restart(cluster, "a");
+  await cluster.run(3_000);
+  deepEqual(outcomesOf(await send(cluster, adds)), all("committed"));
   equal(await batchCommandCount(cluster), 2);
 });
 
 Deno.test("A node without replicas forwards one command to each placed shard", async () => {
-  await using cluster = await enable(await placedCluster());
+  await using cluster = await placedCluster();
   const first = await send(cluster, adds, { request });
   for (const name of ["b", "c"]) equal(await batchCommandCount(cluster, name), 1);
   deepEqual(await send(cluster, adds, { request: { ...request, scope: "other" } }), first);
@@ -166,7 +146,7 @@ Deno.test("A node without replicas forwards one command to each placed shard", a
 
 Deno.test("A batch keeps values unique, also if their claims are in other shards", async () => {
   for (const shardCount of [1, 3]) {
-    await using cluster = await enable(await unplacedCluster({ shardCount }));
+    await using cluster = await unplacedCluster({ shardCount });
     await commit(cluster, createIndex("key", "n", true));
     await cluster.run(3_000);
     const sets = keys.map((key, at): BatchOperation => ({
@@ -203,8 +183,6 @@ Deno.test("Every kind of operation shares the command of its batch", async () =>
     { op: "set", key: "c", value: { ...text("leased"), lease: granted.id } },
     { op: "get", key: "a" },
   ];
-  await send(cluster, operations);
-  await cluster.run(500);
   const results = await send(cluster, operations, { request });
   deepEqual(outcomesOf(results), [...Array(7).fill("committed"), "read"]);
   const versions = results.map((one) => (one as { result: { version: number } }).result.version);

@@ -13,13 +13,12 @@ import { type SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
 import { isSweep } from "../../../support/share.ts";
 import { identity } from "../../../support/sharding/entry_building.ts";
 import type { SimMember } from "../../cluster/sim_members.ts";
+import { withoutBatchCommands } from "../../../support/sharding/unbatched.ts";
 
-/** Up to protocol 18, every operation of a batch is a command. Protocol 16 also forwards them one by one. */
-const shapes: readonly SiteOptions[] = [
-  { nodeCount: 3, shardCount: 1, protocolVersion: 18 },
-  { nodeCount: 3, shardCount: 2, protocolVersion: 18 },
-  { nodeCount: 4, shardCount: 2, replicaCount: 3, protocolVersion: 18 },
-  { nodeCount: 3, shardCount: 1, protocolVersion: 16 },
+const shapes: readonly (SiteOptions & { readonly isUnbatched?: true })[] = [
+  { nodeCount: 3, shardCount: 1, isUnbatched: true },
+  { nodeCount: 3, shardCount: 2, isUnbatched: true },
+  { nodeCount: 4, shardCount: 2, replicaCount: 3, isUnbatched: true },
   { nodeCount: 3, shardCount: 2 },
 ];
 
@@ -76,6 +75,7 @@ async function checkOrder(
 
 for (const shape of shapes) {
   Deno.test(`a random delay before any stage keeps the order of a key's writes: ${JSON.stringify(shape)}`, async () => {
+    using _ = shape.isUnbatched && withoutBatchCommands();
     for (let seed = 0; seed < (isSweep ? 6 : 1); seed++) {
       const sites = new Sites(seed);
       const draw = (): BatchOperation => {
@@ -103,6 +103,7 @@ for (const shape of shapes) {
 }
 
 Deno.test("a hot key takes few round trips if each operation is a command", async () => {
+  using _ = withoutBatchCommands();
   for (const shape of shapes.slice(0, 3)) {
     const sites = new Sites(1);
     await sites.run(async () => {
@@ -120,6 +121,7 @@ Deno.test("a hot key takes few round trips if each operation is a command", asyn
 });
 
 Deno.test("no running write waits for one that a write pause holds back", async () => {
+  using _ = withoutBatchCommands();
   const sites = new Sites(1);
   await sites.run(async () => {
     const site = await sites.open("east", { ...shapes[0], peerDelayMs: 2 });

@@ -6,6 +6,7 @@ import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { StorageError } from "../../../../storage/mod.ts";
 import { Sites } from "../../../sim/switchover/sites.ts";
 import { identity } from "../../../support/sharding/entry_building.ts";
+import { withoutBatchCommands } from "../../../support/sharding/unbatched.ts";
 
 Deno.test("a cross-shard transaction that is repeated after a repair applies once", async () => {
   const sites = new Sites(1);
@@ -36,11 +37,12 @@ Deno.test("a cross-shard transaction that is repeated after a repair applies onc
   });
 });
 
-for (const protocolVersion of [18, undefined]) {
-  Deno.test(`a refused write does not hide the recorded result of the next one on its key: protocol ${protocolVersion ?? "latest"}`, async () => {
+for (const isBatched of [false, true]) {
+  Deno.test(`a refused write does not hide the recorded result of the next one on its key: ${isBatched ? "with" : "without"} batch commands`, async () => {
+    using _ = isBatched ? undefined : withoutBatchCommands();
     const sites = new Sites(1);
     await sites.run(async () => {
-      const site = await sites.open("east", { nodeCount: 1, protocolVersion, isArchiving: false });
+      const site = await sites.open("east", { nodeCount: 1, isArchiving: false });
       await sites.clock.sleep(10_000);
       const [{ node, clock }] = site.members.values();
       const value = { bytes: new Uint8Array(1), contentType: "application/octet-stream" };

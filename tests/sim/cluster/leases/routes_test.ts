@@ -1,4 +1,4 @@
-import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
+import { deepEqual, equal, notEqual } from "node:assert/strict";
 import { unnamedLinks } from "../../../../sharding/shard/conflicts/settings.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { keysOf, LeaseCluster } from "./lease_cluster.ts";
@@ -201,12 +201,3 @@ for (const shardCount of [1, 4]) {
     deepEqual(await cluster.keys(), keysOf("x/", 6));
   });
 }
-
-Deno.test("leases wait for the upgrade of all members", async () => {
-  using cluster = await LeaseCluster.open({ protocolVersion: 14, shardCount: 1 });
-  const lease = "0".repeat(24);
-  equal(await cluster.refusal("POST leases", { ttl: "1m" }), "503 upgrading");
-  equal(await cluster.refusal(`PUT leases/${lease}`), "503 upgrading");
-  equal(await cluster.refusal(`PUT kv/a?lease=${lease}`, 1), "503 upgrading");
-  ok(cluster.members.every(({ node }) => node?.statistics().commands?.transaction === 0));
-});

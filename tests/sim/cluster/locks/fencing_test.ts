@@ -152,13 +152,3 @@ Deno.test("a lock check needs permission to read the lock, and a lease check onl
   equal(await cluster.refusal("POST txn", { checks: [lock.check], mutations }), "403 forbidden");
   await assertHeld(cluster, { lease });
 });
-
-Deno.test("fenced transactions wait for the upgrade of all members", async () => {
-  using cluster = await LeaseCluster.open({ protocolVersion: 15, shardCount: 1 });
-  const lock = await acquire(cluster);
-  await cluster.scheduler.until(lock.renew());
-  for (const check of [lock.check, { lease: await cluster.grant("1m") }]) {
-    equal(await cluster.refusal("POST txn", { checks: [check], mutations }), "503 upgrading");
-    equal(await cluster.refusal("POST txn", { checks: [check] }), "503 upgrading");
-  }
-});
