@@ -5,7 +5,7 @@
  * @module
  */
 import type { LocalDatabase } from "../../sharding/shard/database_local.ts";
-import { IndexUpgrader } from "../../sharding/shard/maintenance/index_upgrader.ts";
+import { IndexUpgrader } from "../../sharding/shard/legacy/index_upgrader.ts";
 import { PartitionKeeper } from "../../sharding/shard/maintenance/partition_keeper.ts";
 import { diskShortage } from "./disk_health.ts";
 import { HistoryKeeper } from "./history_keeper.ts";

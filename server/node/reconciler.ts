@@ -16,6 +16,7 @@ import type {
   ReconciliationChange,
 } from "../../sharding/cluster/state/reconciliation_state.ts";
 import type { HolderKind } from "../../sharding/router/holder_calls.ts";
+import { receivedCatalog, sentCatalog } from "../../sharding/shard/model/sent_indexes.ts";
 import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import { reconciliationRequest } from "../../sharding/shard/commands/declare.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
@@ -44,7 +45,7 @@ const definitionsKind: HolderKind<number, ShardDefinitions> = {
   async answer(version, { shard, deadlineMs }) {
     await reachHere(shard, version, { deadlineMs });
     const { catalog, horizons: { rules, userVersion } } = shard.replica;
-    return { groupId: shard.groupId, catalog, rules, userVersion };
+    return { groupId: shard.groupId, catalog: sentCatalog(catalog), rules, userVersion };
   },
 };
 
@@ -168,7 +169,8 @@ export class Reconciler {
     const { router, control } = this.#config.parts;
     return router.placed.reads.eachShard({}, this.#deadline, async (shards) => {
       const all = await Promise.all(shards.map((ask) => ask(definitionsKind, version)));
-      return [...all.splice(control.shardMap.shardOf(""), 1), ...all];
+      return [...all.splice(control.shardMap.shardOf(""), 1), ...all]
+        .map((shard) => ({ ...shard, catalog: receivedCatalog(shard.catalog) }));
     });
   }
 

@@ -131,7 +131,7 @@ export function planReconciliation(
       add({ action: "drop_index", ...name }, `${indexName(any)}: removed from all shards`);
       continue;
     }
-    const { isUnique, isExact = false, hasArrayPaths = false } = wanted;
+    const { isUnique, legacyRules } = wanted;
     // The shards may disagree about a successor. The rebuild discards it, and the upgrade starts again.
     const isUpgrading = found.some((one, place) => one && successorOf(shards[place].catalog, one));
     // Claims lie in other shards than their keys. A drop does not hide the entries that a later build has written.
@@ -145,8 +145,7 @@ export function planReconciliation(
         ...name,
         isUnique,
         // The index keeps its rules, under which its values are known to be unique.
-        isExact,
-        hasArrayPaths,
+        ...legacyRules && { legacyRules },
       },
       `${indexName(wanted)}: rebuilding`,
     );

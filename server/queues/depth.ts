@@ -10,14 +10,9 @@
  */
 import { Slices } from "../../storage/env/mod.ts";
 import { prefixRange, type ScanResult, type SnapshotHold, type StoredEntry } from "../node/mod.ts";
+import { isOnLastAttempt } from "../legacy/queues/last_attempts.ts";
 import { parseRecord, recordsOf } from "./formats/job_keys.ts";
-import {
-  deadFolder,
-  isOnLastAttempt,
-  type ItemName,
-  itemNameOf,
-  parseItemName,
-} from "./formats/queue_item.ts";
+import { deadFolder, type ItemName, itemNameOf, parseItemName } from "./formats/queue_item.ts";
 import { type Job, jobOf, recordedJob, withReason } from "./jobs.ts";
 import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";

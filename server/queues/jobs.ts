@@ -4,6 +4,7 @@
  * @module
  */
 import { prefixRange, type SnapshotHold, type StoredEntry } from "../node/mod.ts";
+import { isOnLastAttempt } from "../legacy/queues/last_attempts.ts";
 import {
   type JobRecord,
   parseRecord,
@@ -88,12 +89,10 @@ export function isExhausted({ tryCount, terms }: Pick<Job, "tryCount" | "terms">
   return terms.rerunDue === undefined && tryCount > pausesOf(terms).length;
 }
 
-/**
- * Returns whether a worker has an item. A leased item is due at an even version, and a released one at an odd version.
- * Releases up to 0.2.0 kept a last attempt in the dead-letter queue, without tries.
- */
-export function isLeased(prefix: string, { due, tryCount }: ItemName, now: number): boolean {
-  return due > now && (tryCount > 0 ? due % 2 === 0 : isDeadQueue(prefix));
+/** Returns whether a worker has an item. A leased item is due at an even version, and a released one at an odd version. */
+export function isLeased(prefix: string, name: ItemName, now: number): boolean {
+  const { due, tryCount } = name;
+  return tryCount > 0 ? due > now && due % 2 === 0 : isOnLastAttempt(prefix, name, now);
 }
 
 /** Returns the state of a job within the queue that stores it. */

@@ -12,8 +12,6 @@ import { missingUnitWarning } from "./durations.ts";
 export const warningCodes = [
   "ambiguous_plus",
   "unportable_json",
-  "legacy_index",
-  "positions_ignored",
   "unpaired_conditions",
   "sql_condition",
   "json_as_text",

@@ -11,6 +11,8 @@ import type { Clock } from "../../storage/env/mod.ts";
 import type { HolderKind } from "../router/holder_calls.ts";
 import type { PlacedShard } from "../router/placed_shard.ts";
 import type { PlacedShards } from "../router/placed_shards.ts";
+import type { Catalog } from "../../storage/mod.ts";
+import { receivedCatalog, sentCatalog } from "../shard/model/sent_indexes.ts";
 import { resharding } from "../shard/model/failures.ts";
 import type { Replica } from "../shard/replica/replica.ts";
 import { applyCommitted, shardCallMsMax, type StandbyShard } from "./following_shard.ts";
@@ -31,7 +33,7 @@ const shardKeyCountMin = 16;
 
 const stateKind = linearizableCall("replay_state", (_: null, { shard }): ReplicaState => {
   const { appliedIndex, following, abandoned, horizons } = shard.replica;
-  return { appliedIndex, following, abandoned, horizons };
+  return withCatalog({ appliedIndex, following, abandoned, horizons }, sentCatalog);
 });
 const entryKind = linearizableCall(
   "replay_entry",
@@ -109,12 +111,19 @@ export class PlacedReplay implements ReplayedData {
       },
       async catchUp(options) {
         const state = await shard.ask(stateKind, null, options);
-        if (state.appliedIndex >= fetched.appliedIndex) fetched = state;
+        if (state.appliedIndex >= fetched.appliedIndex) {
+          fetched = withCatalog(state, receivedCatalog);
+        }
       },
     };
     this.#views.set(shard, view);
     return view;
   }
+}
+
+function withCatalog(state: ReplicaState, convert: (catalog: Catalog) => Catalog): ReplicaState {
+  const { horizons, horizons: { catalog } } = state;
+  return catalog ? { ...state, horizons: { ...horizons, catalog: convert(catalog) } } : state;
 }
 
 /** Defines a call to a replica, which applies all committed imports before it reads. */

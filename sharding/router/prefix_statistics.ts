@@ -34,7 +34,10 @@ const countsKind: HolderKind<
     return {
       ...await countSample(sample, { countMax, slices: new Slices(clock) }),
       indexes: shard.replica.catalog.indexes
-        .filter((index) => index.prefix === treeKeyOf(prefix) && index.wholeVersion > 0)
+        .filter((index) =>
+          index.prefix === treeKeyOf(prefix) && index.wholeVersion > 0 &&
+          index.legacyRules === undefined
+        )
         .map((index) => [fieldText(fieldsOf(index)[0]), index.version]),
     };
   },

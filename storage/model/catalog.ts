@@ -20,6 +20,16 @@
  */
 import { type ByteReader, type ByteWriter, UnknownFormatError } from "../env/mod.ts";
 
+/**
+ * The rules of an index that an earlier release has built. It enforces uniqueness by them until it is rebuilt, and no
+ * query uses it.
+ *
+ * - `names` (before peer protocol 16): the numbers in a path are only names, and a unique index does not pair the fields
+ *   of one array element. Only an index for which {@linkcode dependsOnArrayPaths} is true has this mark.
+ * - `doubles` (before peer protocol 14): it also rounds numbers, and ignores JSON with a BOM or a `+json` type.
+ */
+export type LegacyRules = "names" | "doubles";
+
 /** An index over fields of the keys under a prefix. */
 export interface DeclaredIndex {
   /** The commit that has declared it. It names the index in its entries. */
@@ -28,10 +38,8 @@ export interface DeclaredIndex {
   /** The text of its fields, as the state machine reads it. */
   readonly fields: string;
   readonly isUnique: boolean;
-  /** Absent in a **legacy** index, which rounds numbers to doubles and ignores JSON with a BOM or a `+json` type. */
-  readonly isExact?: true;
-  /** Set if its paths select array positions and, in a unique index, pair the fields of one array element. */
-  readonly hasArrayPaths?: true;
+  /** Absent if it has the current rules. */
+  readonly legacyRules?: LegacyRules;
   /**
    * Two user keys with one value, at which the build of a unique index has failed. It never becomes whole then.
    * The second is empty if the first has too many combinations of values.
@@ -43,6 +51,15 @@ export interface DeclaredIndex {
   readonly wholeVersion: number;
   /** While it is being built: all keys before this one have their entries. Else empty. */
   readonly position: string;
+}
+
+/** What decides the entries of an index. */
+export type IndexDefinition = Pick<DeclaredIndex, "fields" | "isUnique" | "legacyRules">;
+
+/** The rules of an index as they are stored and sent. Each flag was added by a release that changed the rules. */
+export interface IndexFlags {
+  readonly isExact: boolean;
+  readonly hasArrayPaths: boolean;
 }
 
 /** The parts into which a prefix can be cut. On disk: never renumber. */
@@ -84,6 +101,37 @@ export interface Catalog {
 /** The catalog of a tree for which nothing was ever declared. */
 export const emptyCatalog: Catalog = { indexes: [], partitionings: [], drops: [] };
 
+// They split a text of fields, in which each name has one spelling.
+const pathPattern = /(?:"(?:[^"\\]|\\.)*"|[^",])+/gs;
+const namePattern = /"(?:[^"\\]|\\.)*"|[^".]+/gs;
+const positionPattern = /^(?:0|[1-9]\d{0,8})$/;
+
+/** Returns whether an index has an array position, or is unique over two fields of one member. On disk: never change. */
+export function dependsOnArrayPaths({ fields, isUnique }: IndexDefinition): boolean {
+  const paths = pathsIn(fields).filter((path) => !path.startsWith("/"))
+    .map((path): string[] => path.match(namePattern) ?? []);
+  return paths.some((names) => names.slice(1).some((name) => positionPattern.test(name))) ||
+    (isUnique && new Set(paths.map(([first]) => first)).size < paths.length);
+}
+
+/** Returns the flags with which an index is stored and sent. */
+export function indexFlagsOf(index: IndexDefinition): IndexFlags {
+  const { legacyRules } = index;
+  return {
+    isExact: legacyRules !== "doubles",
+    hasArrayPaths: legacyRules === undefined && dependsOnArrayPaths(index),
+  };
+}
+
+/** Returns an index that was stored or sent with some flags, with a mark if those mean older rules. */
+export function withIndexFlags<Index extends IndexDefinition>(
+  index: Index,
+  { isExact, hasArrayPaths }: Partial<IndexFlags>,
+): Index {
+  if (!isExact) return { ...index, legacyRules: "doubles" };
+  return !hasArrayPaths && dependsOnArrayPaths(index) ? { ...index, legacyRules: "names" } : index;
+}
+
 /** Tells whether a declaration has the settings of links. Its first byte says so. */
 export function isOfLinks({ text }: Declared): boolean {
   return (text.charCodeAt(0) & ~exactIndexFlag) === 6;
@@ -100,7 +148,7 @@ export const exactIndexFlag = 0x40;
 /** Returns whether a catalog or its journal has an exact index or exact links, which require peer protocol 14. */
 export function hasExactIndexes(catalog: Partial<Catalog> | undefined): boolean {
   const { indexes = [], declarations = [] } = catalog ?? {};
-  return indexes.some(({ isExact }) => isExact) ||
+  return indexes.some(({ legacyRules }) => legacyRules !== "doubles") ||
     declarations.some(({ text }) => (text.charCodeAt(0) & exactIndexFlag) !== 0);
 }
 
@@ -130,7 +178,7 @@ export const arrayPathsFlag = 0x10;
 /** Returns whether a catalog or its journal has an index with array paths, which requires peer protocol 16. */
 export function hasArrayPathIndexes(catalog: Partial<Catalog> | undefined): boolean {
   const { indexes = [], declarations = [] } = catalog ?? {};
-  return indexes.some(({ hasArrayPaths }) => hasArrayPaths) ||
+  return indexes.some((index) => indexFlagsOf(index).hasArrayPaths) ||
     declarations.some(({ text }) => (text.charCodeAt(0) & arrayPathsFlag) !== 0);
 }
 
@@ -157,10 +205,8 @@ export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
     out.latin1Prefixed(index.prefix);
     out.latin1Prefixed(index.fields);
     const uniqueness = index.clash !== undefined ? 2 : index.isUnique ? 1 : 0;
-    out.u8(
-      uniqueness | (index.isExact ? exactIndexFlag : 0) |
-        (index.hasArrayPaths ? arrayPathsFlag : 0),
-    );
+    const { isExact, hasArrayPaths } = indexFlagsOf(index);
+    out.u8(uniqueness | (isExact ? exactIndexFlag : 0) | (hasArrayPaths ? arrayPathsFlag : 0));
     for (const key of index.clash ?? []) out.latin1Prefixed(key);
     out.u8(index.arrayFields);
     out.varint(index.wholeVersion);
@@ -228,16 +274,18 @@ function decodeIndex(reader: ByteReader): DeclaredIndex {
   const index = {
     ...name,
     isUnique: uniqueness > 0,
-    ...(flags & exactIndexFlag) !== 0 && { isExact: true as const },
-    ...(flags & arrayPathsFlag) !== 0 && { hasArrayPaths: true as const },
     ...uniqueness === 2 && { clash: [text(), text()] as const },
     arrayFields: reader.u8(),
     wholeVersion: reader.varint(),
   };
-  return { ...index, position: index.wholeVersion === 0 ? reader.latin1Prefixed() : "" };
+  const position = index.wholeVersion === 0 ? reader.latin1Prefixed() : "";
+  return withIndexFlags({ ...index, position }, {
+    isExact: (flags & exactIndexFlag) !== 0,
+    hasArrayPaths: (flags & arrayPathsFlag) !== 0,
+  });
 }
 
-/** Splits the fields of an index, with `_` for each quoted name. */
+/** Splits the fields of an index. */
 function pathsIn(fields: string): string[] {
-  return fields.replace(/"(?:[^"\\]|\\.)*"/gs, "_").split(",");
+  return fields.match(pathPattern) ?? [];
 }

@@ -210,7 +210,7 @@ Deno.test("a log of bf0fbaca replays with exact numbers, and keeps its exact ind
   equal(await test.text("counter"), "9007199254740994");
   equal(await test.text("sum"), "0.3");
   equal(await test.text("u/neighbor"), '{"id":1234567890123456788}');
-  equal((await test.database.catalog(test.soon)).indexes[0].isExact, true);
+  equal((await test.database.catalog(test.soon)).indexes[0].legacyRules, undefined);
   for (const id of ["7", "8", "1234567890123456789", "1234567890123456788", "9"]) {
     const bytes = new TextEncoder().encode(`{"id":${id}}`);
     const value = { bytes, contentType: "application/json" };
@@ -226,7 +226,7 @@ Deno.test("a log of ca9cb042 replays with its rounding, and its index is then up
   equal(await test.text("sum"), "0.30000000000000004");
   equal(await test.text("u/neighbor"), undefined);
   const { soon } = test;
-  while (!(await test.database.catalog(soon)).indexes[0].isExact) await test.clock.sleep(20);
+  while ((await test.database.catalog(soon)).indexes[0].legacyRules) await test.clock.sleep(20);
   await test.node.flush();
   await test.restart();
   for (const id of ["7", "8", "1234567890123456789", "1234567890123456788"]) {

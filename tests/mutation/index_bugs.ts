@@ -13,10 +13,17 @@ const declare = ["tests/sharding/shard/commands/declare_test.ts"];
 export const indexBugs: readonly PlantedBug[] = [
   {
     name: "a legacy index reads values by the exact rules",
-    file: "sharding/shard/indexes/entries.ts",
-    find: "index.isExact ? document : legacyDocument(document)",
-    replace: "document",
+    file: "sharding/shard/legacy/index_rules.ts",
+    find: 'if (legacyRules !== "doubles") return document;',
+    replace: "return document;",
     tests: ["tests/compat/compat_test.ts"],
+  },
+  {
+    name: "a query uses an index with older rules",
+    file: "sharding/shard/query/planner.ts",
+    find: "index.legacyRules === undefined && ",
+    replace: "",
+    tests: ["tests/sharding/shard/legacy/index_upgrader_test.ts"],
   },
   {
     name: "a unique index is trusted after a forced recovery",
@@ -136,13 +143,6 @@ export const indexBugs: readonly PlantedBug[] = [
     find: "(count += item.length) > elementCountMax",
     replace: "(count += item.length) < 0",
     tests: ["tests/sharding/shard/indexes/entries_test.ts"],
-  },
-  {
-    name: "an older node is told of an entry in place of a key",
-    file: "sharding/shard/query/step.ts",
-    find: " && step.wishes !== undefined",
-    replace: "",
-    tests: ["tests/sharding/shard/query/step_test.ts"],
   },
   {
     name: "an older node joins a cluster with an index",

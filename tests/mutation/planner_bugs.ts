@@ -50,8 +50,8 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "a count through an index takes an object for no value",
     file: "sharding/shard/query/coverage.ts",
-    find: " && !one.isNegated &&",
-    replace: " &&",
+    find: " && !one.isNegated",
+    replace: "",
     ...odd,
   },
   {

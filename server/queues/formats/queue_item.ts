@@ -5,13 +5,13 @@
  * key:    QUEUE/DUE-SERIAL-TRIES    16 hex digits microseconds, 8 hex digits, 2 digits
  * value:  as it was put. A job's ID and retry policy follow its content type, so that queries see the payload:
  *             ;ankylo-job=[ID][![ATTEMPTS.BACKOFF.…][!d]]    ID as it is, or `~` and base64url; `d` if dead
- *         `;ankylo-rerun=DUE` may precede that parameter, where release 0.3.0 takes it for a part of the type.
- *         With other terms, or before peer protocol 16, of the type `application/x-ankylo-item`:
+ *         `;ankylo-rerun=DUE` may precede that parameter.
+ *         With other terms, or in a queue without job IDs, of the type `application/x-ankylo-item`:
  *             varint length, terms as JSON | the value
  * ```
  *
  * Names are in the order in which items are due. Released clients validate them, so they cannot change. Stored by this
- * version: later ones must read it. Older releases ignore the terms `retry`, `isDead`, `reason` and `refusalCount`.
+ * version: later ones must read it.
  *
  * @module
  */
@@ -162,11 +162,6 @@ export function jobIdToken(jobId: string): string {
   return `~${latin1Bytes(jobId).toBase64({ alphabet: "base64url", omitPadding: true })}`;
 }
 
-/** Tells whether a key of a dead-letter queue is an item whose last lease still runs. */
-export function isOnLastAttempt(prefix: string, { due, tryCount }: ItemName, now: number): boolean {
-  return isDeadQueue(prefix) && tryCount === 0 && due > now;
-}
-
 /** Returns a random serial. */
 export function newSerial(): string {
   return crypto.getRandomValues(new Uint8Array(4)).toHex();
@@ -212,7 +207,7 @@ export function withParameter(
   return isValid ? { bytes, contentType: type } : undefined;
 }
 
-/** Tells whether an item has terms in its content type, which it gets only once the cluster uses job IDs. */
+/** Tells whether an item has terms in its content type. */
 export function hasParameter({ contentType }: NewValue): boolean {
   return contentType.includes(parameterName);
 }

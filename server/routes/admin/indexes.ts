@@ -12,7 +12,6 @@ import {
   findIndex,
   type IndexCheckReport,
   type IndexFigures,
-  isOutdated,
   joinedIndexFigures,
   listedIndexes,
   pause,
@@ -58,9 +57,6 @@ const lookMsMin = 5;
 const lookMsMax = 500;
 /** Time for the figures of other nodes. */
 const askMsMax = 1_000;
-
-const outdatedWarning = "This index ignores array positions and does not pair the fields of an " +
-  "array element. It is rebuilt once all members support that; `ankylo index` shows the progress";
 
 const holdersSchema = nullable(listSchema(objectSchema("IndexHolder", keyProperties)));
 const indexSchema = objectSchema("Index", {
@@ -121,7 +117,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs) {
         const shown = indexes.map((index, place) => ({
           ...indexObject(index, figures[place]),
           createdAt: timeText(index.createdAt),
-          ...isOutdated(index) && index.wholeVersion > 0 &&
+          ...index.legacyRules !== undefined && index.wholeVersion > 0 &&
             { upgrade: upgradeObject(successorOf(catalog, index)) },
         }));
         return exchange.answerObject({ indexes: shown });
@@ -159,7 +155,6 @@ export function indexRoutes(context: AppContext, jobs: Jobs) {
         if (index.isUnique !== isUnique) {
           throw refused(`it already exists and is ${isUnique ? "not " : ""}unique; drop it first`);
         }
-        if (index.isExact && isOutdated(index)) exchange.warn("legacy_index", outdatedWarning);
         if (known?.wholeVersion) {
           const [figures] = await measure([index], exchange.deadlineMs);
           return exchange.answerObject(indexObject(index, figures));

@@ -44,7 +44,7 @@ export function warnOfUnknownFields(
   request: QueryRequest,
   found: QueryResult,
 ): Promise<void> | undefined {
-  if (found.ignoresPositions || found.stoppedBy !== undefined) return undefined;
+  if (found.stoppedBy !== undefined) return undefined;
   const fields = unprovenFields(request.query, found);
   if (fields.length === 0 || !allowance.take(exchange)) return undefined;
   return examine(exchange, request, { found, fields });

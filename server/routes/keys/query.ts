@@ -52,6 +52,7 @@ import {
   indexAdvice,
   narrowAdvice,
   type QueryRequest,
+  rebuildNote,
 } from "./query_plans.ts";
 import { pieceEntryCountMax, type Pieces, pieceSizeBytesMax } from "./range_stream.ts";
 import {
@@ -85,15 +86,6 @@ const orderedPieceSizeBytesMax = 4_194_304;
 const sampleCount = 1_000;
 /** Entries that `explain` checks for invalid JSON, unless the query itself has examined more. */
 const validatedCountMin = 10_000;
-const legacyIndexWarning =
-  "This query used an index that is not upgraded yet: it omits JSON with a " +
-  "byte order mark or a +json type, and sorts large integers as doubles. Pass index=none to scan";
-
-const ignoredPositionsWarning =
-  "The numbers in this query's paths matched only the names of object " +
-  "members, not array positions, because a member or the index that it used is not upgraded yet. " +
-  "Upgrade all members; until the index is rebuilt, pass index=none to scan";
-
 /** Returns the text of the query that parameters state; undefined for a plain list. */
 export function queryTextOf(given: ValuesOf<typeof queryParameters>): QueryText | undefined {
   const { where, order, select, index } = given;
@@ -307,7 +299,6 @@ export class QueryPieces implements Pieces {
       onStep: this.#memory.need,
     });
     const { entries, hasMore, reached, matchedCount } = found;
-    if (found.ignoresPositions) this.#exchange.warn("positions_ignored", ignoredPositionsWarning);
     if (isOrdered) await checkWhole(this.#exchange, this.#request, found);
     const isTooMany = Math.min(matchedCount, this.#leftCount) > orderedCountMax;
     if (isOrdered && isTooMany && !isOrderGiven(found)) {
@@ -398,8 +389,6 @@ async function run(
     exchange.resources.memory.needForResponse(
       found.entries.reduce((sum, { bytes }) => sum + bytes.length, 0),
     );
-    if (found.isTransitional) exchange.warn("legacy_index", legacyIndexWarning);
-    if (found.ignoresPositions) exchange.warn("positions_ignored", ignoredPositionsWarning);
     return found;
   } finally {
     memory.end();
@@ -417,7 +406,7 @@ async function checkWhole(
   if (stoppedBy === "examined") {
     const limit = exchange.context.config.queryEntryCountMax;
     const catalog = await catalogOf(exchange);
-    throw tooLarge(`it examines more than ${limit} entries`, {
+    throw tooLarge(`it examines more than ${limit} entries${rebuildNote(request, catalog)}`, {
       examined: examinedCount,
       limit,
       ...advisedIndexOf(request, catalog),
@@ -440,7 +429,8 @@ async function checkWhole(
 
 async function tooManyOrdered(exchange: Exchange, request: QueryRequest): Promise<RequestError> {
   const catalog = await catalogOf(exchange);
-  return tooLarge(`sorting without an index returns at most ${orderedCountMax} results`, {
+  const reason = `sorting without an index returns at most ${orderedCountMax} results`;
+  return tooLarge(reason + rebuildNote(request, catalog), {
     parameter: "order",
     limit: orderedCountMax,
     ...advisedIndexOf(request, catalog),

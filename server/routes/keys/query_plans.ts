@@ -9,7 +9,6 @@ import {
   type Estimate,
   fieldText,
   helpfulIndex,
-  isOutdated,
   isUnder,
   type KeyRange,
   keySpansOf,
@@ -18,6 +17,7 @@ import {
   prefixRange,
   type Query,
   type QueryResult,
+  rebuildingIndex,
   treeRange,
   userKeyOf,
 } from "../../node/mod.ts";
@@ -81,12 +81,14 @@ export const explanationSchema = objectSchema("Explanation", {
 /** Advice for a query that no index helps. */
 export const narrowAdvice = "Narrow the range with prefix, start or end";
 
+const rebuildAdvice = "wait until `ankylo index` shows no upgrade";
+
 /** Most partitions that `explain` counts. Each takes a seek. */
 const partitionCountMax = 10_000;
 /** Advice and partitions need not be of the version of the query. */
 const freshness = { kind: "eventual" } as const;
 
-/** Checks that the index of a request is there. @throws {RequestError} `invalid_request`. */
+/** Checks that a request can use the index that it names. @throws {RequestError} `invalid_request`. */
 export async function checkIndex(
   { context, deadlineMs, caller: { rights } }: Exchange,
   { index: fields, range, query, freshness }: QueryRequest,
@@ -96,8 +98,16 @@ export async function checkIndex(
   const named = indexes.filter((index) =>
     index.fields === fields && rights.cut(keysOf(index)).length > 0
   );
-  if (named.some((index) => isUnder(index, keySpansOf(range, query.where)))) return;
-  const reason = named.length === 0
+  const covering = named.filter((index) => isUnder(index, keySpansOf(range, query.where)));
+  // While an index is rebuilt, its successor has the same name.
+  const isRebuilding = covering.some(({ legacyRules }) => legacyRules !== undefined) &&
+    !covering.some(({ legacyRules, wholeVersion }) =>
+      legacyRules === undefined && wholeVersion > 0
+    );
+  if (covering.length > 0 && !isRebuilding) return;
+  const reason = isRebuilding
+    ? `that index is being rebuilt; leave out index=, or ${rebuildAdvice}`
+    : named.length === 0
     ? `there is no index over ${keyText(fields)}; \`ankylo index\` lists them`
     : "the range is not inside the prefix of that index";
   throw unreadable({ parameter: "index" }, reason);
@@ -180,9 +190,15 @@ export function indexAdvice(
   }
   const name = `The index ${keyText(index.fields)} would help`;
   if (index.wholeVersion === 0) return `${name}, but it is still being built`;
-  if (index.isExact && isOutdated(index)) return `${name}, but it has not been upgraded yet`;
+  if (index.legacyRules !== undefined) return `${name}, but it is being rebuilt: ${rebuildAdvice}`;
   if (index.wholeVersion > at) return `${name}, but it was not built at that version`;
   return forced === undefined || forced === index.fields ? undefined : `${name}: leave out index=`;
+}
+
+/** Returns the end of the error for a query that is too large: empty, unless one of its indexes is being rebuilt. */
+export function rebuildNote({ query, range }: QueryRequest, catalog: Catalog): string {
+  const index = rebuildingIndex(query, { range, catalog });
+  return index === undefined ? "" : `, and the index ${keyText(index.fields)} is being rebuilt`;
 }
 
 /** Returns the parameters for creating the index that {@linkcode indexAdvice} names, unless it exists. */

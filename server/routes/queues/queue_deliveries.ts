@@ -35,6 +35,7 @@ import { percentDecode } from "../../wire/url.ts";
 import { committedOf } from "../keys/commands.ts";
 import { identityOfWrite } from "../keys/key.ts";
 import { routeAdvice, warnOfMistypedPath } from "./mistyped_queues.ts";
+import { queueOfLeased } from "../../legacy/queues/last_attempts.ts";
 import { deadFolder, parseItemName } from "../../queues/formats/queue_item.ts";
 import { explainOutage } from "./queue_outage.ts";
 import { holdMsDefault, id, pathPrefix, prefixInPath } from "./queue_requests.ts";
@@ -79,7 +80,7 @@ export function extendRoute(reclaimer: QueueReclaimer) {
     async handle(exchange, { for: holdMs = holdMsDefault }) {
       const key = itemKeyOf(exchange);
       const request = identityOfWrite(exchange, { pathPrefix, key, contentType: "" });
-      const prefix = queueOfKey(key);
+      const prefix = queueOfLeased(key);
       const held = { prefix, id: key.slice(prefix.length), request };
       const kept = await reclaimer.observe(prefix, extend(storeOf(exchange), held, holdMs * 1_000))
         .catch(explainOutage(exchange, prefix));
@@ -119,7 +120,7 @@ export function ackRoute(reclaimer: QueueReclaimer) {
         { kind: "delete", key } as const;
       const submitting = submit(exchange, command, { request, roleOf: () => "job" });
       const isMove = command.kind === "transaction" && command.isMove;
-      const first = await (isMove ? reclaimer.observe(queueOfKey(key), submitting) : submitting);
+      const first = await (isMove ? reclaimer.observe(queueOfLeased(key), submitting) : submitting);
       const result = first.outcome === "check_failed"
         ? await acknowledgeChanged(storeOf(exchange), key, request)
         : first;
@@ -191,13 +192,6 @@ function lostItem(action: string): RequestError {
     "not_found",
     `Cannot ${action}: the job was acknowledged or redelivered`,
   );
-}
-
-/** Returns the prefix of a leased item's queue. Releases up to 0.2.0 keep a last attempt among the dead. */
-function queueOfKey(key: string): string {
-  const folder = key.slice(0, key.lastIndexOf("/") + 1);
-  const isLastAttempt = folder.endsWith(`/${deadFolder}`) && key.endsWith("-00");
-  return isLastAttempt ? folder.slice(0, -deadFolder.length) : folder;
 }
 
 /** Returns the key of the item that a path names. @throws {RequestError} `forbidden`, `not_found`, `key_too_large`. */

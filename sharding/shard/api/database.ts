@@ -298,14 +298,6 @@ export interface QueryResult extends ScanResult {
   readonly matchedCount: number;
   /** Of a validation: the values that are not valid JSON. */
   readonly invalidCount?: number;
-  /** Internal: the result is void, and the database repeats the query with transitional rules. */
-  readonly needsLegacyIndex?: boolean;
-  /** Set if the query was repeated with those rules. */
-  readonly isTransitional?: boolean;
-  /** Set with `needsLegacyIndex` if the query must instead be repeated without array positions. */
-  readonly needsNamesOnly?: boolean;
-  /** Set if the numbers in its paths were read only as names, because of an older member or index. */
-  readonly ignoresPositions?: boolean;
   /** The bound that has stopped it; undefined if the answer is whole. */
   readonly stoppedBy: "examined" | "groups" | "digits" | undefined;
   /** If it was stopped, in the order of keys: the entries are all matches up to this key, if it has come to one. */

@@ -79,7 +79,7 @@ export function bytesOfText(text: string): string {
   return latin1Decode(bytes, 0, bytes.length);
 }
 
-/** A queue appends this parameter to the type of a job's payload, from peer protocol 16 on. */
+/** A queue appends this parameter to the type of a job's payload. */
 const queuedV8Type = `${contentTypeV8};ankylo-job=`;
 
 let formTypeKept = "";
@@ -109,14 +109,6 @@ export function documentForm(contentType: string): DocumentForm {
   const form = valueForm(contentType);
   if (form === "bytes" && contentType.startsWith(queuedV8Type)) return "v8";
   return form !== "json" && jsonSuffix.test(contentType) ? "+json" : form;
-}
-
-/** Returns a document as legacy indexes and releases before peer protocol 14 read it. */
-export function legacyDocument(document: Document | undefined): Document | undefined {
-  if (document === undefined || document.isExtended) return undefined;
-  // Only `.` reads such a value, and no legacy index has that path.
-  if (document.whole !== undefined) return document;
-  return { json: document.json, object: document.object, isRounded: true };
 }
 
 /** Returns whether a value has a JSON media type, but is not JSON in UTF-8. */

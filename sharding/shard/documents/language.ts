@@ -55,15 +55,10 @@ export interface Query {
   readonly select?: readonly ValuePath[];
   /** Counts the matches by the values of this field. */
   readonly group?: FieldPath;
-  /** Replaces `group`, in a query without a limit. Needs peer protocol 15. */
+  /** Replaces `group`, in a query without a limit. */
   readonly totals?: Totals;
   /** Counts the examined values that are not valid JSON, instead of matching any. */
   readonly isValidation?: boolean;
-  /**
-   * How values are read; the database sets it. Without it, as releases before peer protocol 14 do (`legacyDocument`).
-   * `transitional` can use legacy indexes: it is exact in conditions and groups, and otherwise legacy.
-   */
-  readonly rules?: "exact" | "transitional";
 }
 
 /** Text that is not of the language. The message is the reason. */
@@ -111,12 +106,6 @@ export function parseCondition(text: string): FieldCondition {
     operands: texts.map((one) => operandOf(one, isText)),
     isNegated: sign === "!=",
   };
-}
-
-/** Returns a condition with its large integers rounded to doubles. */
-export function roundedCondition(condition: FieldCondition): FieldCondition {
-  const operands = condition.operands.map((one) => typeof one === "bigint" ? Number(one) : one);
-  return { ...condition, operands };
 }
 
 /** Reads an order, such as `-lat,name`. @throws {QuerySyntaxError} */
@@ -174,7 +163,7 @@ export function fieldText(field: FieldPath): string {
     .join(".");
 }
 
-/** Returns a text that is equal for two fields only if they mean the same. An older index reads no positions. */
+/** Returns a text that is equal for two fields only if they mean the same. A path may be without positions. */
 export function fieldIdentity(field: FieldPath): string {
   return hasPosition(field) ? `#${fieldText(field)}` : fieldText(field);
 }

@@ -4,8 +4,8 @@
  * The parser turns a segment such as the `0` of `sizes.0.stock` into a number. In an object, a number is a name like
  * any other. In an array, it selects the element at that position, and it remains a name in the other elements.
  *
- * Before peer protocol 16, every segment was only a name. A path whose segments are all strings still has that
- * meaning, which older log entries, indexes and members depend on.
+ * A path whose segments are all strings has only names. Paths are sent to other nodes in that form, and old log entries
+ * and indexes read them so (`../legacy/`).
  *
  * @module
  */
@@ -29,7 +29,7 @@ export function withPositions<Field extends ValuePath | number>(field: Field): F
   return path as Field;
 }
 
-/** Returns a field with the meaning that it had before peer protocol 16. */
+/** Returns a field in which every segment is only a name. */
 export function withoutPositions<Field extends ValuePath | number>(field: Field): Field {
   if (typeof field === "number") return field;
   const path: ValuePath = field.map(String);

@@ -2,7 +2,7 @@
  * The path `.`, which names the whole value: any JSON, text in UTF-8, or a value of Deno KV. As for any field, an
  * array stands for its elements, null is absent, and an object compares with nothing.
  *
- * It is the empty `ValuePath`, and needs peer protocol 19. Index entries depend on these rules: never change them.
+ * It is the empty `ValuePath`. Index entries depend on these rules: never change them.
  *
  * @module
  */

@@ -7,7 +7,7 @@
  *
  * a value:  "1" false | "2" true | "3" number, 10 bytes of 7 bits | "4" text, 1 | "5" none
  *           in text, the bytes 0, 1 and 2 stand as 2 and a byte from 1 to 3
- *           a large integer in an exact index: the nearest number | "6" | 128 + length | offset, in decimal digits
+ *           a large integer: the nearest number | "6" | 128 + length | offset, in decimal digits
  * ```
  *
  * Values have no zero byte, and their bytes are in the order of `compareValues`. So entries are in the order of their
@@ -23,17 +23,21 @@
  * @module
  */
 import { setU64 } from "../../../storage/env/mod.ts";
-import { type DeclaredIndex, indexPrefix, keySizeBytesMax } from "../../../storage/mod.ts";
+import {
+  type DeclaredIndex,
+  indexFlagsOf,
+  indexPrefix,
+  keySizeBytesMax,
+} from "../../../storage/mod.ts";
 import {
   type Document,
   type FieldPath,
   type FieldValue,
-  legacyDocument,
   rootOf,
   valuesOf,
 } from "../documents/fields.ts";
 import { fieldIdentity, parseIndexFields } from "../documents/language.ts";
-import { withoutPositions } from "../documents/positions.ts";
+import { documentFor, fieldsFor } from "../legacy/index_rules.ts";
 import { expiryFlag, valueBodyStart, valueContentType } from "../model/value.ts";
 import { queriedValueOf } from "../documents/whole_value.ts";
 
@@ -64,7 +68,9 @@ export interface KeyEntries {
 /** An index as its entries are made. */
 interface Layout {
   readonly text: string;
-  readonly hasArrayPaths: true | undefined;
+  readonly isUnique: boolean;
+  readonly legacyRules: DeclaredIndex["legacyRules"];
+  readonly isPaired: boolean;
   readonly start: string;
   readonly fields: readonly FieldPath[];
   readonly names: readonly string[];
@@ -82,6 +88,11 @@ export function fieldsOf(index: DeclaredIndex): readonly FieldPath[] {
   return layoutOf(index).fields;
 }
 
+/** Returns whether a unique index combines the fields of one array only within each element. */
+export function isPaired(index: DeclaredIndex): boolean {
+  return layoutOf(index).isPaired;
+}
+
 /** Returns the `fieldIdentity` of each field of an index. */
 export function fieldNamesOf(index: DeclaredIndex): readonly string[] {
   return layoutOf(index).names;
@@ -92,15 +103,18 @@ export function headOf(index: DeclaredIndex): string {
   return layoutOf(index).start;
 }
 
-function layoutOf({ version, fields: text, hasArrayPaths }: DeclaredIndex): Layout {
+function layoutOf(index: DeclaredIndex): Layout {
+  const { version, fields: text, isUnique, legacyRules } = index;
   let layout = layouts.get(version);
   // Several clusters may run in one process.
-  if (layout?.text === text && layout.hasArrayPaths === hasArrayPaths) return layout;
+  if (layout?.text === text && layout.isUnique === isUnique && layout.legacyRules === legacyRules) {
+    return layout;
+  }
   if (layouts.size >= layoutCountMax) layouts.clear();
-  const parsed = parseIndexFields(text);
-  const fields = hasArrayPaths ? parsed : parsed.map(withoutPositions);
+  const fields = fieldsFor(index, parseIndexFields(text));
   const names = fields.map(fieldIdentity);
-  layout = { text, hasArrayPaths, start: indexPrefix(version), fields, names };
+  const isPaired = indexFlagsOf(index).hasArrayPaths && fields.length > 1;
+  layout = { text, isUnique, legacyRules, isPaired, start: indexPrefix(version), fields, names };
   layouts.set(version, layout);
   return layout;
 }
@@ -113,14 +127,6 @@ export function documentIn(
 ): Document {
   const body = source.subarray(valueBodyStart(source, start, end), end);
   return queriedValueOf(body, valueContentType(source, start, end));
-}
-
-/** Returns a document under the rules with which an index was declared. */
-export function documentFor(
-  index: DeclaredIndex,
-  document: Document | undefined,
-): Document | undefined {
-  return index.isExact ? document : legacyDocument(document);
 }
 
 /** Returns the entries of a key that has a value. */

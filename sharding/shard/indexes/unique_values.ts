@@ -20,8 +20,9 @@ import {
   spelledObjectOf,
   valuesInSteps,
 } from "../documents/fields.ts";
+import { documentFor } from "../legacy/index_rules.ts";
 import { withoutStamp } from "../model/key_codec.ts";
-import { documentFor, fieldsOf } from "./entries.ts";
+import { fieldsOf, isPaired } from "./entries.ts";
 import { type Combination, pairedCombinations } from "./paired_values.ts";
 
 /** Most combinations of one key, if more than one of the fields has several values. */
@@ -110,10 +111,6 @@ export function* findCombination(
     return `[${shown}]`;
   }
   return undefined;
-}
-
-function isPaired(index: DeclaredIndex): boolean {
-  return index.hasArrayPaths === true && fieldsOf(index).length > 1;
 }
 
 /** Returns the combinations of a key in a paired index; undefined if there are too many. */

@@ -36,6 +36,8 @@ import {
   type Drop,
   emptyCatalog,
   exactIndexFlag,
+  type IndexDefinition,
+  indexFlagsOf,
   indexPrefix,
   isCompoundUnique,
   type LocalPartition,
@@ -46,24 +48,10 @@ import {
   type Partitioning,
   partitionUnits,
   wholeValueFlag,
+  withIndexFlags,
 } from "../../../storage/mod.ts";
 import { decodeTreePrefix, treeKeyOf, userKeyOf } from "./key_codec.ts";
 import { decodeTerm, encodeTerm, type RetentionTerm } from "./retention_rules.ts";
-
-/** The rules by which an index reads values (`DeclaredIndex`). */
-interface IndexRules {
-  readonly isExact: boolean;
-  /** Requires `isExact`. */
-  readonly hasArrayPaths: boolean;
-}
-
-interface IndexDefinition {
-  readonly fields: string;
-  readonly isUnique: boolean;
-}
-
-/** A new index has the current rules. The decoder sets those in which an older declaration differs. */
-type NewIndex = IndexDefinition & Partial<IndexRules>;
 
 /** A step of an index upgrade, which leads to exact numbers or, from there, to array paths. */
 interface UpgradeStep {
@@ -77,7 +65,7 @@ export type Declaration =
   & { readonly prefix: string }
   & (
     /** The fields are a text of `indexFieldsText`. */
-    | { readonly action: "create_index" } & NewIndex
+    | { readonly action: "create_index" } & IndexDefinition
     | { readonly action: "drop_index"; readonly fields: string }
     | { readonly action: "set_partitions" } & Omit<Partitioning, "prefix">
     | { readonly action: "unset_partitions" }
@@ -94,11 +82,11 @@ export type Declaration =
     /** Sets or removes a retention rule. Rules are kept beside the catalog, and are not journaled. */
     | { readonly action: "set_retention"; readonly rule: RetentionTerm | undefined }
     /** Drops an index in the shards that have it, and creates it in all. It is journaled as these two. */
-    | { readonly action: "rebuild_index" } & NewIndex
+    | { readonly action: "rebuild_index" } & IndexDefinition
     /** Applies an earlier drop, at its original version, in the shards that have missed it. */
     | { readonly action: "replay_drop"; readonly droppedAt: number }
-    /** Adds a successor with the next newer rules to an index, replacing a failed one (`maintenance/index_upgrader.ts`). */
-    | { readonly action: "upgrade_index" } & UpgradeStep & IndexDefinition
+    /** Adds a successor with the next newer rules to an index, replacing a failed one (`legacy/index_upgrader.ts`). */
+    | { readonly action: "upgrade_index" } & UpgradeStep & Pick<IndexDefinition, "isUnique">
     /** Drops the index whose successor has a version. */
     | { readonly action: "retire_index" } & UpgradeStep
   );
@@ -113,11 +101,6 @@ export const dropCountMax = 4_096;
 export function countDrops(drops: readonly Drop[]): number {
   return drops.reduce((count, { prefix }) => count + Math.ceil(prefix.length / 64), 0);
 }
-
-// They split a text of `indexFieldsText`, in which each name has one spelling.
-const pathPattern = /(?:"(?:[^"\\]|\\.)*"|[^",])+/gs;
-const namePattern = /"(?:[^"\\]|\\.)*"|[^".]+/gs;
-const positionPattern = /^(?:0|[1-9]\d{0,8})$/;
 
 const actions = [
   "create_index",
@@ -134,25 +117,17 @@ const actions = [
   "retire_index",
 ] as const;
 
-/** Returns whether an index over some fields has other entries with array paths. On disk: never change. */
-export function dependsOnArrayPaths({ fields, isUnique }: IndexDefinition): boolean {
-  const paths = (fields.match(pathPattern) ?? []).filter((path) => !path.startsWith("/"))
-    .map((path): string[] => path.match(namePattern) ?? []);
-  return paths.some((names) => names.slice(1).some((name) => positionPattern.test(name))) ||
-    (isUnique && new Set(paths.map(([first]) => first)).size < paths.length);
-}
-
 /** Returns whether a declaration concerns an exact index, or links that accept exact writes. */
 function isExactDeclaration(declaration: Declaration): boolean {
   // Quotes inside JSON strings are escaped, so only the field matches.
   if (declaration.action === "set_links") return /[{,]"isExact":/.test(declaration.settings);
   return declaration.action === "upgrade_index" || declaration.action === "retire_index" ||
-    (createsIndex(declaration) && rulesOf(declaration).isExact);
+    (createsIndex(declaration) && indexFlagsOf(declaration).isExact);
 }
 
 /** Returns whether a declaration concerns an index with array paths. */
 export function declaresArrayPaths(declaration: Declaration): boolean {
-  if (createsIndex(declaration)) return rulesOf(declaration).hasArrayPaths;
+  if (createsIndex(declaration)) return indexFlagsOf(declaration).hasArrayPaths;
   return "hasArrayPaths" in declaration && declaration.hasArrayPaths === true;
 }
 
@@ -221,14 +196,7 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
     case "rebuild_index": {
       const index = { fields: reader.latin1Prefixed(), isUnique: reader.u8() === 1 };
       const isExact = (code & exactIndexFlag) !== 0;
-      const hasArrayPaths = paths !== false;
-      return {
-        action,
-        prefix,
-        ...index,
-        ...!isExact && { isExact },
-        ...hasArrayPaths !== rulesOf({ ...index, isExact }).hasArrayPaths && { hasArrayPaths },
-      };
+      return withIndexFlags({ action, prefix, ...index }, { isExact, ...paths });
     }
     case "upgrade_index":
       return {
@@ -377,10 +345,11 @@ export function withDeclaration(
         generationOf(one) >= declaredGeneration(declaration) && isSameName(one, { prefix, fields })
       );
       const rest = withoutIndexes(catalog, failed, version);
-      const rules = isExactDeclaration(declaration) && { isExact: true as const };
-      const paths = declaresArrayPaths(declaration) && { hasArrayPaths: true as const };
       const unbuilt = { arrayFields: 0, wholeVersion: 0, position: prefix };
-      const index = { version, prefix, fields, isUnique, ...rules, ...paths, ...unbuilt };
+      const index = withIndexFlags({ version, prefix, fields, isUnique, ...unbuilt }, {
+        isExact: isExactDeclaration(declaration),
+        hasArrayPaths: declaresArrayPaths(declaration),
+      });
       return { ...rest, indexes: byVersion([...rest.indexes, index]) };
     }
     case "drop_index":
@@ -460,11 +429,6 @@ function createsIndex(
   return declaration.action === "create_index" || declaration.action === "rebuild_index";
 }
 
-function rulesOf(index: NewIndex): IndexRules {
-  const { isExact = true, hasArrayPaths = isExact && dependsOnArrayPaths(index) } = index;
-  return { isExact, hasArrayPaths };
-}
-
 function joinedIndex(parts: readonly DeclaredIndex[], shardCount: number): DeclaredIndex {
   const positions = parts.filter((one) => one.wholeVersion === 0).map((one) => one.position);
   if (parts.length < shardCount) positions.push(parts[0].prefix);
@@ -477,7 +441,8 @@ function joinedIndex(parts: readonly DeclaredIndex[], shardCount: number): Decla
 }
 
 /** Numbers the rules of an index: legacy, exact, and exact with array paths. An upgrade advances by one. */
-function generationOf({ isExact, hasArrayPaths }: DeclaredIndex): number {
+function generationOf(index: DeclaredIndex): number {
+  const { isExact, hasArrayPaths } = indexFlagsOf(index);
   return hasArrayPaths ? 2 : isExact ? 1 : 0;
 }
 

@@ -15,7 +15,9 @@ import {
   indexFieldsText,
   type Query,
 } from "../documents/language.ts";
+import { fieldsOf } from "../indexes/entries.ts";
 import { canNarrow, indexPath, isUnder } from "./path.ts";
+import { fieldsOfQuery } from "./query_fields.ts";
 
 /** Returns the best index: one of the catalog, or else a new one of version 0. Undefined if none helps. */
 export function helpfulIndex(
@@ -42,16 +44,29 @@ export function helpfulIndex(
   if (fields === "" || fields.length > indexFieldsSizeBytesMax) return undefined;
   const wanted = {
     ...{ version: 0, prefix: folderOf(range), fields, isUnique: false },
-    ...{ arrayFields: 0, wholeVersion: 0, position: "", hasArrayPaths: true as const },
+    ...{ arrayFields: 0, wholeVersion: 0, position: "" },
   };
   const asked = { query, keySpans, isReverse: false };
   const best = indexPath(wanted, asked);
   return catalog.indexes.find((index) => {
     if (!isUnder(index, keySpans)) return false;
-    // An index with older rules is about to be upgraded, and cannot be created again.
-    const { met, given } = indexPath({ ...index, arrayFields: 0, hasArrayPaths: true }, asked);
+    // An index with older rules is being rebuilt, and cannot be created again.
+    const { met, given } = indexPath({ ...index, arrayFields: 0, legacyRules: undefined }, asked);
     return met.length >= best.met.length && given.length >= best.given.length;
   }) ?? wanted;
+}
+
+/** Returns an index over some field of a query that it cannot use until a rebuild has ended. */
+export function rebuildingIndex(
+  query: Query,
+  { range, catalog }: { readonly range: KeyRange; readonly catalog: Catalog },
+): DeclaredIndex | undefined {
+  const keySpans = keySpansOf(range, query.where);
+  const names = fieldsOfQuery(query).map(fieldText);
+  return catalog.indexes.find((index) =>
+    index.legacyRules !== undefined && isUnder(index, keySpans) &&
+    fieldsOf(index).some((field) => names.includes(fieldText(field)))
+  );
 }
 
 /** Returns the longest prefix of the tree keys of a range that ends in a slash; the tag of keys if there is none. */

@@ -10,14 +10,14 @@
 import { type FieldPath, type FieldValue, valuesOf } from "../documents/fields.ts";
 import { fieldIdentity, type Query } from "../documents/language.ts";
 import { decodeFieldValue, fieldNamesOf, partsOf } from "../indexes/entries.ts";
-import { isApproximate, type Path } from "./path.ts";
+import { type Path } from "./path.ts";
 
 /** Tells whether every entry of a path, unless it is odd, meets all conditions on the value. */
 export function provesConditions(path: Path, { where }: Query): boolean {
   // The entries without a value are also those of objects, which do not meet `!`.
   return where.every((one) =>
     typeof one.field === "number" ||
-    path.met.includes(one) && !one.isNegated && !isApproximate(path.index, one)
+    path.met.includes(one) && !one.isNegated
   );
 }
 
@@ -60,7 +60,7 @@ function groupFieldsOf({ group, totals }: Query): readonly FieldPath[] {
   return group === undefined ? totals?.groupBy ?? [] : [group];
 }
 
-/** Returns the place of a field in the index; -1 if it is not there, or if the index rounds large integers. */
+/** Returns the place of a field in the index; -1 if it is not there. */
 function placeOf({ index }: Path, field: FieldPath): number {
-  return index?.isExact ? fieldNamesOf(index).indexOf(fieldIdentity(field)) : -1;
+  return index === undefined ? -1 : fieldNamesOf(index).indexOf(fieldIdentity(field));
 }

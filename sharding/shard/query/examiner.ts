@@ -34,7 +34,6 @@ import {
   documentInSteps,
   type FieldValue,
   isInvalidJson,
-  legacyDocument,
   utf8Text,
   valuesInSteps,
   valuesOf,
@@ -44,7 +43,6 @@ import { Filter } from "../documents/filter.ts";
 import { type FetchedEntry, FetchingCursor } from "./fetching_cursor.ts";
 import { FieldScanner } from "./field_scanner.ts";
 import { isInSpans } from "./key_spans.ts";
-import type { Query } from "../documents/language.ts";
 import { compareParts, isInOrder, type Path, staysIn } from "./path.ts";
 import type { WalkedEntry } from "./path_cursor.ts";
 import { groupReader, groupsByValue, isCovered, provesConditions } from "./coverage.ts";
@@ -79,21 +77,6 @@ const noBytes = new Uint8Array(0);
 const openingBrace = 0x7b;
 const noValues: readonly FieldValue[] = [];
 const encoder = new TextEncoder();
-
-/** Returns a document as a query sorts it, which is the order of the indexes that the query may use. */
-export function sortedDocument(
-  { rules }: Query,
-  document: Document | undefined,
-): Document | undefined {
-  return rules === "exact" ? document : legacyDocument(document);
-}
-
-/** Returns a document as a query filters, groups and selects it. */
-function filteredDocument(query: Query, document: Document | undefined): Document | undefined {
-  return query.rules === "transitional" && !document?.isExtended
-    ? document
-    : sortedDocument(query, document);
-}
 
 /** Returns whether an index entry is that of an odd key. */
 export function isOdd({ head }: Path, entryKey: string): boolean {
@@ -201,12 +184,11 @@ export class Examiner {
     this.#isEachDocument = where.some(({ field, isNegated }) =>
       Array.isArray(field) && field.length > 0 && !isNegated
     );
-    this.#isSelectedUnparsed = isProven && this.#isEachDocument && select !== undefined &&
-      query.rules === "exact";
+    this.#isSelectedUnparsed = isProven && this.#isEachDocument && select !== undefined;
     this.#viewedSizeBytesMax = path.index && isInOrder(path) ? viewedSizeBytesMax / limit : 0;
     this.#wantedCount = limit > 0 && path.orderedCount > 0 ? share : Infinity;
     const isDrained = totals?.groupBy.length === 0 && this.#needsDocument && !query.isValidation &&
-      query.rules === "exact" && !this.#filter.needsKey && !this.#filter.canRejectJson;
+      !this.#filter.needsKey && !this.#filter.canRejectJson;
     this.#drainAtCount = isDrained ? 0 : Infinity;
   }
 
@@ -406,14 +388,14 @@ export class Examiner {
       const start = valueBodyStart(source, valueStart, valueEnd);
       const contentType = valueContentType(source, valueStart, valueEnd);
       const form = documentForm(contentType);
-      const isScanned = query.rules === "exact" && (form === "json" || form === "+json");
+      const isScanned = form === "json" || form === "+json";
       // A search rejects a value faster than a scan does, but is wasted on a match, which often follows another.
       const isSearched = form === "json" && filter.canRejectJson && !this.#hasLastScanMatched;
       if (isSearched && !filter.mayTakeJson(latin1Decode(source, start, valueEnd))) return false;
       const match = isScanned ? this.#examineBytes(key, value, start) : undefined;
       if (match !== undefined) return match;
       const body = source.subarray(start, valueEnd);
-      document = filteredDocument(query, queriedValueOf(body, contentType));
+      document = queriedValueOf(body, contentType);
       if (!filter.takesValue(document)) return false;
     }
     if (this.#totals !== undefined) {
@@ -421,7 +403,7 @@ export class Examiner {
       const steps = this.#addTo(this.#totals, key, document);
       return steps.next().done === true || steps;
     }
-    return this.#take(rankOf(query.order, key, sortedDocument(query, document)), value, document);
+    return this.#take(rankOf(query.order, key, document), value, document);
   }
 
   /** As `#examine`, in one pass over the bytes of JSON. Returns undefined, and counts nothing, if it must be parsed. */
@@ -488,10 +470,10 @@ export class Examiner {
       (yield* this.#filter.mayTakeJsonInSteps(latin1Decode(body, 0, body.length)));
     if (!mayMatch) return false;
     const parsed = yield* documentInSteps(body, form);
-    const document = filteredDocument(query, parsed ?? plainValueOf(body, contentType));
+    const document = parsed ?? plainValueOf(body, contentType);
     if (!(yield* this.#filter.takesValueInSteps(document))) return false;
     if (this.#totals !== undefined) return yield* this.#addTo(this.#totals, key, document);
-    const rank = yield* rankInSteps(order, key, sortedDocument(query, document));
+    const rank = yield* rankInSteps(order, key, document);
     const distinct = new Set<FieldValue>();
     if (group !== undefined) {
       yield* mapInSteps(yield* valuesInSteps(group, key, document), (one) => distinct.add(one));

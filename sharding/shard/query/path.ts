@@ -20,12 +20,7 @@ import { type DeclaredIndex, endOfPrefix, userSpace } from "../../../storage/mod
 import { encodeFieldValue, fieldNamesOf, headOf } from "../indexes/entries.ts";
 import { type TreeRange, userKeyOf } from "../model/key_codec.ts";
 import { commonSpans, spanCountMax } from "./key_spans.ts";
-import {
-  type FieldCondition,
-  fieldIdentity,
-  type Query,
-  roundedCondition,
-} from "../documents/language.ts";
+import { type FieldCondition, fieldIdentity, type Query } from "../documents/language.ts";
 import { typeOfValue } from "../documents/fields.ts";
 
 /** A query on spans of keys. */
@@ -57,7 +52,7 @@ export interface Path {
   readonly given: readonly number[];
   /** The walk has the order of the results in so many fields of the index; one more for the key; 0 for none. */
   readonly orderedCount: number;
-  /** Conditions that have narrowed the spans. All but `!` and approximate ones hold for every entry there. */
+  /** Conditions that have narrowed the spans. All but `!` hold for every entry there. */
   readonly met: readonly FieldCondition[];
   /** Set if the spans have entries of the spans of keys only. */
   readonly isInKeySpans: boolean;
@@ -126,7 +121,7 @@ export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: 
       own = [own.find(({ operator }) => operator === "=") ?? own[0]];
     }
     if (own.length === 0) break;
-    const spans = own.map((one) => spansOfValues(isApproximate(index, one) ? widened(one) : one))
+    const spans = own.map(spansOfValues)
       .reduce(commonSpans);
     if (lists.length * spans.length > spanCountMax) break;
     met.push(...own);
@@ -215,23 +210,6 @@ export function compareParts(
 /** Tells whether a condition leaves out entries of an index. An object is there, though its entry has no value. */
 export function canNarrow({ operator, isNegated }: FieldCondition): boolean {
   return (operator === "there") === isNegated;
-}
-
-/** Returns whether an index can only find candidates for a condition, because it rounds large integers. */
-export function isApproximate(
-  index: DeclaredIndex | undefined,
-  { operands }: FieldCondition,
-): boolean {
-  return !index?.isExact && operands.some((one) => typeof one === "bigint");
-}
-
-/** Returns a condition on doubles that holds wherever the exact one does. */
-function widened(condition: FieldCondition): FieldCondition {
-  const { operator } = condition;
-  return {
-    ...roundedCondition(condition),
-    operator: operator === "<" ? "<=" : operator === ">" ? ">=" : operator,
-  };
 }
 
 /** Returns the spans of the values that may meet a condition, in order. */

@@ -14,7 +14,7 @@
  * @module
  */
 import { type Catalog, endOfPrefix, mapReads, sumOfSizes } from "../../../storage/mod.ts";
-import { dependsOnArrayPaths, isWholeAt } from "../model/declarations.ts";
+import { isWholeAt } from "../model/declarations.ts";
 import {
   type KeyRange,
   type TreeRange,
@@ -25,13 +25,10 @@ import {
 import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "../documents/filter.ts";
-import { valuesOf } from "../documents/fields.ts";
-import type { FieldCondition, Query } from "../documents/language.ts";
-import { withoutPositions } from "../documents/positions.ts";
+import type { FieldCondition } from "../documents/language.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
 import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
 import { mayHaveOdd, oddSpanOf } from "./path_cursor.ts";
-import { mapQueryFields, positionalFieldsOf, queryHasPositions } from "./query_fields.ts";
 import { compareRanks, type Rank, rankOf } from "./ranking.ts";
 import type { Estimate, Plan, PlanWishes } from "../api/query_plan.ts";
 
@@ -74,8 +71,6 @@ const countedSpanCountMax = 64;
 const gapCount = 4;
 /** The share of the other entries that is expected before the first match, if no sample shows one. */
 const blindShare = 0.25;
-/** An exact query examines this many entries rather than use a legacy index. */
-const exactScanCountMax = 4_096;
 
 /** Plans a query. @throws {StorageError} */
 export function planOf(request: PlanRequest, source: PlanSource): Plan & { readonly path: Path } {
@@ -84,8 +79,9 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
   let spanCount = 0;
   const ofIndexes: Path[] = [];
   const usable = source.catalog.indexes
-    .filter((index) => isWholeAt(index, at) && isUnder(index, keySpans))
-    .filter(({ isExact = false }) => isExact === (query.rules === "exact"))
+    .filter((index) =>
+      index.legacyRules === undefined && isWholeAt(index, at) && isUnder(index, keySpans)
+    )
     // Of two with the same fields, that with the longer prefix has fewer entries.
     .sort((left, right) => right.prefix.length - left.prefix.length);
   for (const index of usable) {
@@ -121,52 +117,6 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
       changed: Math.max(...samples.map(({ changed }) => changed)),
     },
   };
-}
-
-/** Returns whether an exact query would be too slow without an index that has not been upgraded yet. */
-export function needsLegacyIndex(request: PlanRequest, source: PlanSource): boolean {
-  const { query, keySpans, examinedCountMax = Infinity } = request;
-  const hasLegacy = source.catalog.indexes.some((index) =>
-    !index.isExact && isUnder(index, keySpans)
-  );
-  if (query.rules !== "exact" || !hasLegacy) return false;
-  const [exactCount, legacyCount] = (["exact", "transitional"] as const).map((rules) =>
-    planOf({ ...request, query: { ...query, rules }, isExplained: true }, source).estimates?.[0]
-      .examinedCount ?? 0
-  );
-  return exactCount > Math.min(exactScanCountMax, examinedCountMax) && 2 * legacyCount < exactCount;
-}
-
-/**
- * Returns whether a query with numbers in its paths would be too slow without an index that reads them only as names.
- * It is false if the sample has a value for which that would change the result.
- */
-export function needsNamesOnly(request: PlanRequest, source: PlanSource): boolean {
-  const { query, keySpans, examinedCountMax = Infinity } = request;
-  // Only the first attempt of a query is repeated.
-  if (query.rules !== "exact") return false;
-  // A query without a bound can afford the scan.
-  if (examinedCountMax === Infinity || !queryHasPositions(query)) return false;
-  const hasOlder = source.catalog.indexes.some((index) =>
-    !index.hasArrayPaths && isUnder(index, keySpans) && dependsOnArrayPaths(index)
-  );
-  if (!hasOlder) return false;
-  const countOf = (asked: Query) =>
-    planOf({ ...request, query: asked, isExplained: true }, source).estimates?.[0].examinedCount ??
-      0;
-  const count = countOf(query);
-  if (count <= Math.min(exactScanCountMax, examinedCountMax)) return false;
-  const named = mapQueryFields(query, withoutPositions);
-  if (2 * Math.min(countOf(named), countOf({ ...named, rules: "transitional" })) >= count) {
-    return false;
-  }
-  const fields = positionalFieldsOf(query);
-  return thinned(samplesOver(source, keySpans), triedCounts[0]).every(({ key, document }) =>
-    fields.every((field) =>
-      valuesOf(field, key, document).length ===
-        valuesOf(withoutPositions(field), key, document).length
-    )
-  );
 }
 
 /** Tells whether the entries of a path have the values that a query groups by, and no key has several. */

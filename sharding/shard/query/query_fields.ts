@@ -17,11 +17,6 @@ export function queryHasWholeValue(query: Query): boolean {
   return hasField(query, isWholeValue);
 }
 
-/** Returns the fields of a query that can select an array element. */
-export function positionalFieldsOf(query: Query): FieldPath[] {
-  return fieldsOfQuery(query).filter(hasPosition);
-}
-
 /** Returns every field that a query names. */
 export function fieldsOfQuery(query: Query): FieldPath[] {
   const fields: FieldPath[] = [];

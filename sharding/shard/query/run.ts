@@ -38,7 +38,7 @@ interface Progress {
   readonly range: KeyRange;
   /** The keys around its range that the client may read; undefined for all. */
   readonly within?: KeyRange;
-  /** Undefined before the first step, and on a holder that does not plan. */
+  /** Undefined before the first step. */
   plan?: Plan;
   /** The last key or entry of an index that was examined. */
   last?: string;
@@ -71,17 +71,13 @@ export async function runQuery(
   let examinedBytes = 0;
   let matchedCount = 0;
   let invalidCount = 0;
-  let needsLegacyIndex = false;
-  let needsNamesOnly = false;
   const isBefore = (left: string, right: string) => isReverse ? left > right : left < right;
   const hasTooManyGroups = () => groups.size > groupCountMax || groupsSizeBytes > sizeBytesMax;
   const take = (result: StepResult) => {
     examinedCount += result.examinedCount;
-    examinedBytes += result.examinedBytes ?? 0;
+    examinedBytes += result.examinedBytes;
     matchedCount += result.matchedCount;
-    invalidCount += result.invalidCount ?? 0;
-    needsLegacyIndex ||= result.needsLegacyIndex === true;
-    needsNamesOnly ||= result.needsNamesOnly === true;
+    invalidCount += result.invalidCount;
     const taken = result.found.filter((ranked) => ranking.takes(ranked));
     const isSorted = ranking.kept.length === 0;
     ranking.kept.push(...taken);
@@ -160,7 +156,6 @@ export async function runQuery(
       const roomBytes = roundCount > 0 ? roundSizeBytesMax : 0;
       options.onStep?.(ranking.sizeBytes + groupsSizeBytes + itemsSizeBytes + roomBytes);
     }));
-    if (needsLegacyIndex) break;
     if (mustRestart) return await runQuery(range, options, { lanes, clock });
     const { bar } = ranking;
     if (bar === undefined) continue;
@@ -194,8 +189,6 @@ export async function runQuery(
     reached: isStopped ? reached : undefined,
     plans: all.map(([{ plan }]) => plan ?? { index: undefined, isOrderGiven: false }),
     invalidCount: query.isValidation ? invalidCount : undefined,
-    needsLegacyIndex,
-    needsNamesOnly,
   };
 }
 

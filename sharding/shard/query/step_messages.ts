@@ -20,14 +20,9 @@ export interface ShardPosition {
   readonly last?: string;
 }
 
-/**
- * A step. On the wire: a holder would pass over a field that it does not know, so that takes a new kind of call. Older
- * nodes do pass over the optional ones and scan. That is right, for such a holder has no index.
- */
+/** A step. A replica ignores fields that it does not know. `sent_steps.ts` has the form on the wire. */
 export interface QueryStep {
   readonly query: Query;
-  /** On the wire, positions are sent as names with this flag, so that an older holder can still read the query. */
-  readonly hasPositions?: true;
   readonly range: KeyRange;
   readonly at: number;
   readonly isReverse: boolean;
@@ -57,11 +52,9 @@ export interface StepResult {
   /** The first matches, in order. */
   readonly found: readonly Ranked[];
   readonly groups: readonly (readonly [value: FieldValue, count: number])[];
-  /** Absent before peer protocol 15, which ignores `Query.totals`. */
   readonly totals?: TotalsState;
   readonly examinedCount: number;
-  /** Absent before peer protocol 19. */
-  readonly examinedBytes?: number;
+  readonly examinedBytes: number;
   readonly matchedCount: number;
   /** The last key or entry of an index that was examined; undefined if the path has no more. */
   readonly reached: string | undefined;
@@ -75,14 +68,6 @@ export interface StepResult {
   readonly plan?: Plan;
   /** Set if the index is gone. Entries may have been missing, so the other fields do not count. */
   readonly isIndexLost?: boolean;
-  /** Set if nothing was examined, and the query has to restart with transitional rules. */
-  readonly needsLegacyIndex?: boolean;
-  /** Set with `needsLegacyIndex` if that index reads no array positions. */
-  readonly needsNamesOnly?: boolean;
-  /** Values that a validation has rejected. Absent before peer protocol 14, which also ignores `Query.rules`. */
-  readonly invalidCount?: number;
-  /** Confirms `QueryStep.hasPositions`, which holders before peer protocol 16 ignore. */
-  readonly hasPositions?: true;
-  /** Confirms the path `.`, for which holders before peer protocol 19 would find only objects. */
-  readonly hasWholeValue?: true;
+  /** Values that a validation has rejected. */
+  readonly invalidCount: number;
 }

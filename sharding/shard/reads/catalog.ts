@@ -5,6 +5,7 @@
  */
 import { type Catalog, emptyCatalog } from "../../../storage/mod.ts";
 import { joinedCatalog } from "../model/declarations.ts";
+import { receivedCatalog, sentCatalog } from "../model/sent_indexes.ts";
 import { reachHere } from "./calls.ts";
 import type { ShardCall, ShardRead } from "./dispatcher.ts";
 
@@ -12,7 +13,7 @@ const catalogCall: ShardCall<{ readonly at: number }, Catalog> = {
   name: "catalog",
   async answer({ at }, { shard, deadlineMs }) {
     await reachHere(shard, at, { deadlineMs });
-    return shard.replica.catalog;
+    return sentCatalog(shard.replica.catalog);
   },
 };
 
@@ -24,6 +25,6 @@ export const catalogRead: ShardRead<{ readonly at: number }, Catalog> = {
     const asked = placed.shardsOf({}).map((shard) =>
       shard.ask(catalogCall, { at }, { deadlineMs })
     );
-    return joinedCatalog(await Promise.all(asked)) ?? emptyCatalog;
+    return joinedCatalog((await Promise.all(asked)).map(receivedCatalog)) ?? emptyCatalog;
   },
 };

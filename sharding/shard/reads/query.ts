@@ -5,10 +5,15 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import type { KeyRange, QueryResult } from "../api/database.ts";
-import { withoutPositions, withPositions } from "../documents/positions.ts";
 import { resharding } from "../model/failures.ts";
-import { mapQueryFields, queryHasPositions, queryHasWholeValue } from "../query/query_fields.ts";
 import { runQuery, StepQueue, type Suspend, type VersionedQuery } from "../query/run.ts";
+import {
+  askForStep,
+  receivedStep,
+  type SentResult,
+  sentResult,
+  type SentStep,
+} from "../query/sent_steps.ts";
 import { walkStep } from "../query/step.ts";
 import type { QueryStep, StepResult } from "../query/step_messages.ts";
 import { waitForDisk } from "./cold_reads.ts";
@@ -44,25 +49,21 @@ export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
     );
   },
   gather({ range, options }, placed, { clock, deadlineMs }) {
-    const hasPositions = queryHasPositions(options.query);
     const lanes = placed.shardsOf(range).map((shard) => (step: QueryStep) =>
-      shard.ask(placed.queryCall, hasPositions ? sentStep(step) : step, { deadlineMs })
+      askForStep(step, (sent) => shard.ask(placed.queryCall, sent, { deadlineMs }))
     );
     return withRemoteTimeout(runQuery(range, options, { lanes, clock }), { clock, deadlineMs });
   },
 };
 
 /** Creates the call for query steps, with one queue for all shards that it serves. */
-export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> {
+export function createQueryCall(clock: Clock): ShardCall<SentStep, SentResult> {
   const steps = new StepQueue(clock);
   return {
     name: "query",
     returnsValues: true,
     async answer(sent, { shard, deadlineMs }) {
-      const { hasPositions } = sent;
-      const step = hasPositions
-        ? { ...sent, query: mapQueryFields(sent.query, withPositions) }
-        : sent;
+      const step = receivedStep(sent);
       // Outside the queue: a shard without a leader would keep the others waiting.
       await shard.reads.reach(step.at, { deadlineMs });
       const result = await steps.run(deadlineMs, (suspend) => {
@@ -73,14 +74,9 @@ export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> 
           (_, context) => readStep(step, context, { suspend }),
         );
       });
-      if (queryHasWholeValue(step.query)) return { ...result, hasPositions, hasWholeValue: true };
-      return hasPositions ? { ...result, hasPositions } : result;
+      return sentResult(result, sent);
     },
   };
-}
-
-function sentStep(step: QueryStep): QueryStep {
-  return { ...step, query: mapQueryFields(step.query, withoutPositions), hasPositions: true };
 }
 
 function readStep(

@@ -405,7 +405,7 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
 
   async index_upgrade() {
     await using cluster = await openNodes("a");
-    const legacy = { prefix: "u/", fields: "id", isUnique: false, isExact: false };
+    const legacy = { prefix: "u/", fields: "id", isUnique: false, legacyRules: "doubles" } as const;
     await store(cluster, [declare({ action: "create_index", ...legacy })]);
     const repair = breakMethod(cluster.member().node.database, "run", new Error("No quorum"));
     await expectProblem(cluster, "index_upgrade", { repair });
@@ -816,7 +816,7 @@ Deno.test({
   ignore: !isLongRun,
   async fn() {
     await using cluster = await openNodes("a");
-    const legacy = { prefix: "u/", fields: "id", isUnique: true, isExact: false };
+    const legacy = { prefix: "u/", fields: "id", isUnique: true, legacyRules: "doubles" } as const;
     // Only the upgraded index reads a document with a byte order mark.
     const value = {
       bytes: new TextEncoder().encode('\ufeff{"id":1}'),

@@ -341,7 +341,7 @@ Deno.test("restoreFolder() restores all keys of a unique index with duplicates, 
     const [index, indexVersion] = [{ prefix: "u/", fields }, start + 2 * place];
     return [
       // The node would start to replace an inexact index in the background.
-      declaredAt({ action: "create_index", ...index, isUnique: true, isExact: true }, indexVersion),
+      declaredAt({ action: "create_index", ...index, isUnique: true }, indexVersion),
       declaredAt({ action: "end_build", ...index, indexVersion }, indexVersion + 1),
     ];
   });

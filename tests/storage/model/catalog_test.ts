@@ -19,8 +19,8 @@ import { timeRule } from "../mvcc/rule_fixture.ts";
 
 const catalog: Catalog = {
   indexes: [
-    { ...indexOver("ka", 3), arrayFields: 5 },
-    { ...indexOver("k", 4), isUnique: true, wholeVersion: 0, position: "k\xff" },
+    { ...indexOver("ka", 3), arrayFields: 5, legacyRules: "doubles" },
+    { ...indexOver("k", 4), isUnique: true, wholeVersion: 0, position: "k\xff", legacyRules: "doubles" },
   ],
   partitionings: [{ prefix: "ke", unit: "day", keepMicros: 300 }],
   drops: [{ prefix: "ke1", version: 7 }, { prefix: "ke1", version: 9 }],

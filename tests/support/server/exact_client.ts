@@ -20,9 +20,9 @@ export class ExactClient {
   readonly #cluster: ArchivedCluster;
   readonly #fetch: typeof fetch;
 
-  constructor(cluster: ArchivedCluster) {
+  constructor(cluster: ArchivedCluster, context?: Parameters<typeof fetchOf>[1]) {
     this.#cluster = cluster;
-    this.#fetch = fetchOf(cluster);
+    this.#fetch = fetchOf(cluster, context);
   }
 
   /** @param line Method and path. */

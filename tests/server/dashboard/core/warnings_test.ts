@@ -5,11 +5,11 @@ import { Warnings } from "../../../../server/wire/warnings.ts";
 Deno.test("parseWarnings() reads what the server writes, and keeps invisible characters escaped", () => {
   const sent = new Warnings(), headers = new Headers();
   sent.add("sql_condition", "Grüße 😀, json_as_text: <b>");
-  sent.add("legacy_index", "a\u202eb");
+  sent.add("invalid_json", "a\u202eb");
   sent.appendTo(headers);
   deepEqual(parseWarnings(headers.get("ankylo-warning")), [
     { code: "sql_condition", text: "Grüße 😀, json_as_text: <b>" },
-    { code: "legacy_index", text: "a\\u202eb" },
+    { code: "invalid_json", text: "a\\u202eb" },
   ]);
   deepEqual(parseWarnings("No code, here"), [{ code: "", text: "No code, here" }]);
 });

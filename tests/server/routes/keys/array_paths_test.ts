@@ -53,9 +53,9 @@ async function sell(client: ExactClient, where: readonly string[], field: string
 /** Returns the combinations that a value holds in a unique index, sorted. */
 function held(fields: string, value: unknown, hasArrayPaths = true): string[] {
   const index = {
-    ...{ version: 7, prefix: "", fields, isUnique: true, isExact: true as const },
+    ...{ version: 7, prefix: "", fields, isUnique: true },
     ...{ arrayFields: 0, wholeVersion: 7, position: "" },
-    ...hasArrayPaths && { hasArrayPaths: true as const },
+    ...!hasArrayPaths && { legacyRules: "names" as const },
   };
   return finishSteps(uniqueTexts(index, "user/ada", parsed(value)))
     .map((text) => text === oversizedText(index) ? "oversized" : text.replace("7 tuple ", ""))

@@ -159,11 +159,14 @@ Deno.test("a unique index on whole values survives a restore and a split", async
   });
   await using restored = await TestNode.openOn(disk, {});
   const { indexes } = await restored.database.catalog(restored.soon);
-  deepEqual(indexes.map((one) => [one.fields, one.isExact, one.wholeVersion > 0]), [[
-    ".",
-    true,
-    true,
-  ]]);
+  deepEqual(
+    indexes.map((one) => [one.fields, one.legacyRules === undefined, one.wholeVersion > 0]),
+    [[
+      ".",
+      true,
+      true,
+    ]],
+  );
   deepEqual((await restored.node.checkIndexes()).faults, []);
 
   await reshard(cluster, { kind: "split", shard: 1 });

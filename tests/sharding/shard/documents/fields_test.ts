@@ -4,10 +4,10 @@ import {
   compareValues,
   documentInSteps,
   documentOf,
-  legacyDocument,
   valuesInSteps,
   valuesOf,
 } from "../../../../sharding/shard/documents/fields.ts";
+import { documentFor } from "../../../../sharding/shard/legacy/index_rules.ts";
 import { finishSteps } from "../../../../storage/env/mod.ts";
 
 function valuesIn(json: string, ...field: string[]) {
@@ -51,6 +51,10 @@ Deno.test("large integers are exact at any depth of nesting, unless the rules ar
     finishSteps(documentInSteps(new TextEncoder().encode(text), "json"));
   const [plain, marked] = [read(json), read(`\ufeff${json}`)];
   deepEqual(finishSteps(valuesInSteps(["a"], "", marked)), [2n ** 53n + 1n, "1e30", 2 ** 53 - 1]);
-  deepEqual(valuesOf(["a"], "", legacyDocument(plain)), [2 ** 53, "1e30", 2 ** 53]);
-  deepEqual(valuesOf(["a"], "", legacyDocument(marked)), []);
+  deepEqual(valuesOf(["a"], "", documentFor({ legacyRules: "doubles" }, plain)), [
+    2 ** 53,
+    "1e30",
+    2 ** 53,
+  ]);
+  deepEqual(valuesOf(["a"], "", documentFor({ legacyRules: "doubles" }, marked)), []);
 });

@@ -147,7 +147,7 @@ Deno.test("a duplicate names its fields and values, also when repeated, but not 
 });
 
 const triple = {
-  ...{ version: 1, prefix: "k", fields: "a,b,c", isUnique: true, isExact: true as const },
+  ...{ version: 1, prefix: "k", fields: "a,b,c", isUnique: true },
   ...{ arrayFields: 0, wholeVersion: 1, position: "" },
 };
 const documentOf = (object: object) => ({ object, json: JSON.stringify(object) });
@@ -197,6 +197,6 @@ Deno.test("older releases cannot decode the declaration, which they would enforc
     fields: "a,b",
     isUnique: true,
   }, 1);
-  equal(declared.text.charCodeAt(0), 0x20);
+  equal(declared.text.charCodeAt(0) & 0x20, 0x20);
   ok(hasCompoundUnique({ declarations: [declared] }));
 });

@@ -5,7 +5,7 @@
 import { deepEqual, equal, notEqual } from "node:assert/strict";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { decodeCommand, encodeCommand } from "../../../../sharding/shard/commands/command.ts";
-import { dependsOnArrayPaths } from "../../../../sharding/shard/model/declarations.ts";
+import { dependsOnArrayPaths } from "../../../../storage/mod.ts";
 import { decodeValue } from "../../../../sharding/shard/model/value.ts";
 import {
   indexFieldsText,

@@ -16,9 +16,9 @@ const daily = { action: "set_partitions", prefix: "e/", unit: "day", keepMicros:
 Deno.test("Declarations keep their bytes", () => {
   const all: readonly (readonly [Declaration, string])[] = [
     [create, "40036b632f016100"],
-    [{ ...create, isExact: false }, "00036b632f016100"],
+    [{ ...create, legacyRules: "doubles" }, "00036b632f016100"],
     [{ ...create, fields: "a.0" }, "50036b632f03612e3000"],
-    [{ ...create, fields: "a.0", hasArrayPaths: false }, "40036b632f03612e3000"],
+    [{ ...create, fields: "a.0", legacyRules: "names" }, "40036b632f03612e3000"],
     [{ action: "drop_index", prefix: "c/", fields: "a" }, "01036b632f0161"],
     [daily, "02036b652f0105"],
     [{ action: "unset_partitions", prefix: "" }, "03016b"],

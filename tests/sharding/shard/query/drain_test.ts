@@ -33,7 +33,7 @@ import { RandomJson } from "./random_json.ts";
 /** Places every range on all shards. */
 const spreadMap = { onlyShardOf: () => undefined } as unknown as ShardMap;
 const totals = { groupBy: [], measures: parseMeasures("sum", "a") };
-const sum: Query = { where: [], order: [], rules: "exact", totals };
+const sum: Query = { where: [], order: [], totals };
 const wholeStep: QueryStep = {
   ...{ query: sum, range: {}, at: 1, after: undefined, isReverse: false, isKeysOnly: false },
   ...{ limit: 0, examinedCountMax: Infinity, examinedSizeBytesMax: Infinity },

@@ -83,7 +83,7 @@ async function compare(
 
 function sumOf(field: string): Query {
   const totals = { groupBy: [], measures: parseMeasures("sum", field) };
-  return { where: [], order: [], rules: "exact", totals };
+  return { where: [], order: [], totals };
 }
 
 Deno.test(
@@ -124,7 +124,7 @@ Deno.test("several conditions and totals share one scan, and parse nothing", asy
   );
   const measures = [...parseMeasures("sum", "n,in.list.0"), ...parseMeasures("max", "in.list.m")];
   const query: Query = {
-    ...{ where: ["n>0", "n!=9", "in.é=x"].map(parseCondition), order: [], rules: "exact" },
+    ...{ where: ["n>0", "n!=9", "in.é=x"].map(parseCondition), order: [] },
     totals: { groupBy: [parseField("in.é")], measures },
   };
   const { parse } = JSON;

@@ -86,7 +86,7 @@ export class RandomJson {
       const prefix = this.#isOneIn(8) ? "!" : "";
       return parseCondition(prefix + this.pick(fields) + (prefix ? "" : this.pick(tests)));
     });
-    const query: Query = { where, order: [], rules: "exact" };
+    const query: Query = { where, order: [] };
     if (this.#isOneIn(6)) return { ...query, group: field() };
     if (this.#isOneIn(4)) {
       const order = this.#some(0, 2, () => ({ field: field(), isFalling: this.#isOneIn(2) }));

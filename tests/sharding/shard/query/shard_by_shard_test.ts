@@ -23,7 +23,7 @@ import { stillClock } from "./lanes.ts";
 import { isSweep } from "../../../support/share.ts";
 
 const keyCount = 60;
-const index = indexOf("a", { isExact: true });
+const index = indexOf("a");
 const totals = { groupBy: [], measures: parseMeasures("sum", "n") };
 
 /** Trees over the keys `c/0/x` and up. A shard is named by the last digits of the numbers that it stores. */
@@ -64,7 +64,7 @@ class Shards implements AsyncDisposable {
       recordIndexUse() {},
       hold: () => ({ isEnded: false, release() {} }),
     };
-    const query = { ...askedOf(conditions).query, rules: "exact", totals } as const;
+    const query = { ...askedOf(conditions).query, totals } as const;
     const limits = {
       limit: 0,
       sizeBytesMax: 60,

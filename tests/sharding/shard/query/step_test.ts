@@ -1,10 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { parseCondition, prefixRange } from "../../../../server/node/mod.ts";
-import { walkStep } from "../../../../sharding/shard/query/step.ts";
+import { parseCondition } from "../../../../server/node/mod.ts";
 import type { QueryStep } from "../../../../sharding/shard/query/step_messages.ts";
-import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
-import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
-import { jsonEntry, laneOver, stillClock } from "./lanes.ts";
+import { jsonEntry, laneOver } from "./lanes.ts";
 
 const step: QueryStep = {
   ...{ query: { where: [], order: [] }, range: {}, at: 1, after: undefined },
@@ -28,22 +25,6 @@ Deno.test("walkStep() lets others run after each large value that took long", as
   const clock = { monotonicMs: () => nowMs += 2, yield: () => Promise.resolve(void yieldCount++) };
   await laneOver(large, clock)(step);
   equal(yieldCount, large.length);
-});
-
-Deno.test("walkStep() tells an older node, which knows no plans, of keys only", async () => {
-  const shard = new IndexedShard();
-  shard.run(...[..."abcdefghijkl"].map((name, n) => putJson(`c/${name}`, { n: n < 3 })));
-  shard.run(createIndex("c/", "n"));
-  shard.step(shard.nextStep(100));
-  const { replica } = shard;
-  const hold = () => replica.hold({ kind: "read", owner: "test" });
-  const take = (wishes: QueryStep["wishes"]) =>
-    walkStep({ replica, clock: stillClock, hold, deadlineMs: Infinity }, {
-      ...{ ...step, wishes, at: replica.lastVersion, examinedCountMax: 2 },
-      ...{ query: { where: [parseCondition("n=true")], order: [] }, range: prefixRange("c/") },
-    });
-  equal((await take({})).plan?.index?.fields, "n");
-  equal((await take(undefined)).reached, "c/b");
 });
 
 Deno.test("walkStep() pauses within one large value, and finds the same as in a small one", async () => {

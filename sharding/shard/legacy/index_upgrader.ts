@@ -1,6 +1,6 @@
 /**
- * Replaces legacy indexes with exact ones, and then those that depend on array paths with ones that have them. It
- * upgrades one index at a time, on the leader of the first shard.
+ * Rebuilds indexes that have `legacyRules`, one at a time, on the leader of the first shard. Each rebuild advances by one
+ * step: from `doubles` to exact numbers, and from `names` to array paths.
  *
  * `upgrade_index` adds a **successor** with the same prefix and fields, which is backfilled like any index. Once it is
  * ready in all shards, `retire_index` drops the legacy index. Until then, that one enforces uniqueness.
@@ -14,13 +14,12 @@
  * @module
  */
 import { type Clock, JobTracker, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
-import type { Catalog, DeclaredIndex } from "../../../storage/mod.ts";
+import { type Catalog, type DeclaredIndex, indexFlagsOf } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { queriedValueOf } from "../documents/whole_value.ts";
 import { claimsIn, isOversized } from "../indexes/claims.ts";
 import {
   type Declaration,
-  dependsOnArrayPaths,
   isBeingBuilt,
   successorOf,
   visibleIndexes,
@@ -54,9 +53,7 @@ export class IndexUpgrader extends PeriodicTask {
       periodMs: () => this.#isBusy ? busyMs : idleMs,
       run: () => {
         this.#isBusy = false;
-        return config.catalog()?.indexes.some((index) => this.#needsUpgrade(index))
-          ? this.#run()
-          : this.job.succeed();
+        return config.catalog()?.indexes.some(needsUpgrade) ? this.#run() : this.job.succeed();
       },
     });
     this.#config = config;
@@ -77,7 +74,7 @@ export class IndexUpgrader extends PeriodicTask {
   /** Returns true while an upgrade is in progress. */
   async #step(deadlineMs: number): Promise<boolean> {
     const catalog = await this.#config.database.catalog({ deadlineMs });
-    const legacy = visibleIndexes(catalog).filter((index) => this.#needsUpgrade(index));
+    const legacy = visibleIndexes(catalog).filter(needsUpgrade);
     const active = legacy.map((index) => successorOf(catalog, index))
       .find((successor) => successor !== undefined && successor.clash === undefined);
     if (active !== undefined) {
@@ -86,7 +83,7 @@ export class IndexUpgrader extends PeriodicTask {
           action: "retire_index",
           ...nameOf(active),
           indexVersion: active.version,
-          ...active.hasArrayPaths && { hasArrayPaths: true },
+          ...indexFlagsOf(active).hasArrayPaths && { hasArrayPaths: true },
         }, deadlineMs);
     }
     for (const index of legacy) {
@@ -98,14 +95,10 @@ export class IndexUpgrader extends PeriodicTask {
         ...nameOf(index),
         isUnique,
         indexVersion,
-        ...index.isExact && { hasArrayPaths: true },
+        ...index.legacyRules === "names" && { hasArrayPaths: true },
       }, deadlineMs);
     }
     return false;
-  }
-
-  #needsUpgrade(index: DeclaredIndex): boolean {
-    return isOutdated(index) && index.wholeVersion > 0;
   }
 
   /** Returns whether the keys at which a successor failed still have a value in common, or too many values. */
@@ -146,9 +139,8 @@ export class IndexUpgrader extends PeriodicTask {
   }
 }
 
-/** Returns whether an index has older rules than a new one with its fields would get. */
-export function isOutdated(index: DeclaredIndex): boolean {
-  return !index.isExact || (!index.hasArrayPaths && dependsOnArrayPaths(index));
+function needsUpgrade({ legacyRules, wholeVersion }: DeclaredIndex): boolean {
+  return legacyRules !== undefined && wholeVersion > 0;
 }
 
 function nameOf({ prefix, fields }: DeclaredIndex): { prefix: string; fields: string } {
