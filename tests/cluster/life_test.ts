@@ -1,4 +1,5 @@
 import { equal, ok } from "node:assert/strict";
+import { protocolVersionMin } from "../../consensus/mod.ts";
 import { administer, eventKinds, get, member, put, until, untilState } from "./cluster_life.ts";
 import { isLongRun, withShare } from "../support/share.ts";
 import { type ClusterOptions, ClusterProcesses } from "./cluster_processes.ts";
@@ -191,16 +192,18 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
   // Guarantee: AVL-2
   "nodes of two versions of the peers' protocol run side by side, and one after the other":
     async () => {
+      const pin = ["--peer-protocol", String(protocolVersionMin)];
       const options = {
         nodeCount: 3,
-        argumentsOf: (index: number) => index === 0 ? ["--peer-protocol", "3"] : [],
+        argumentsOf: (index: number) => index === 0 ? pin : [],
       };
       await withCluster(options, async (cluster) => {
         for (const node of cluster.nodes) await put(node, `by ${node.setting.name}`, "x");
-        for (const node of cluster.nodes) {
+        // The others are pinned again, and then the first is not. The last two restarts raise the cluster version.
+        const [first, ...others] = cluster.nodes;
+        for (const [at, node] of [...others, first, ...others].entries()) {
           await node.stop();
-          // A newer version, or an older one again.
-          node.start(["--peer-protocol", node === cluster.nodes[0] ? "10" : "3"]);
+          node.start(at < others.length ? pin : []);
           await node.whenReady();
           for (const other of cluster.nodes) {
             await put(other, "during", node.setting.name);

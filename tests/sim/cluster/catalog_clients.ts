@@ -14,7 +14,6 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
-import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import {
   type Command,
   type CommandResult,
@@ -53,8 +52,6 @@ interface Row {
 interface Question {
   readonly where: readonly string[];
   readonly order?: string;
-  /** The cluster answers by older rules while a member speaks a protocol below this. */
-  readonly protocolMin?: number;
   takes(row: Row): boolean;
 }
 
@@ -80,7 +77,7 @@ const decoder = new TextDecoder();
 
 const questions: readonly Question[] = [
   { where: ["a=1"], takes: ({ a }) => a === 1 },
-  { where: [`id>${firstId + 1n}`], takes: ({ a }) => a > 1, protocolMin: protocolSince.exactJson },
+  { where: [`id>${firstId + 1n}`], takes: ({ a }) => a > 1 },
   { where: ["a>=2"], order: "-a", takes: ({ a }) => a >= 2 },
   { where: ["tags=x"], order: "a", takes: ({ tags }) => tags.includes("x") },
   { where: ["tags>x", "a<3"], takes: ({ a, tags }) => a < 3 && tags.some((tag) => tag > "x") },
@@ -99,7 +96,6 @@ export class CatalogClients {
   #hasMembers = false;
   readonly #stage: ClusterStage;
   readonly #random: Random;
-  readonly #questions: readonly Question[];
   /** The fields of the unique indexes. */
   readonly #uniqueFields: "name" | "name,tags" | typeof pairedFields;
   /** Versions of the keys that are written once, and never deleted. */
@@ -113,12 +109,8 @@ export class CatalogClients {
   constructor(stage: ClusterStage) {
     this.#stage = stage;
     this.#random = stage.random.fork("catalog");
-    const { previousProtocol = Infinity } = stage.members()[0].world;
-    this.#questions = questions.filter(({ protocolMin = 0 }) => protocolMin <= previousProtocol);
-    const isCompound = previousProtocol >= protocolSince.compoundUnique &&
-      stage.random.fork("unique fields").below(3) === 0;
-    const isPaired = previousProtocol >= protocolSince.compoundUnique &&
-      stage.random.fork("paired fields").below(2) === 0;
+    const isCompound = stage.random.fork("unique fields").below(3) === 0;
+    const isPaired = stage.random.fork("paired fields").below(2) === 0;
     this.#uniqueFields = isCompound ? "name,tags" : isPaired ? pairedFields : "name";
   }
 
@@ -331,7 +323,7 @@ export class CatalogClients {
     await this.#run(member, { kind: "declare", declaration: { action, ...unique } });
   }
 
-  /** While a member is older, the sale is rejected. The older rules would let the stock fall below zero. */
+  /** A condition that ignored the array position would let the stock fall below zero. */
   async #sell(member: SimMember): Promise<void> {
     const read = await ask(
       this.#stage,
@@ -347,8 +339,6 @@ export class CatalogClients {
       const value = { bytes, contentType: "application/json" };
       return void await this.#run(member, { kind: "put", key: stockKey, value });
     }
-    const { previousProtocol = Infinity } = member.world;
-    if (previousProtocol < protocolSince.patches) return;
     const where = [this.#one(["sizes.1.stock!=0", "sizes.1.stock>=1"])];
     const field = ["sizes", "1", "stock"];
     await this.#run(
@@ -386,7 +376,7 @@ export class CatalogClients {
     if (list === undefined) return;
     const { at, entries } = list;
     this.#lists.push({ at, versions: new Map(entries.map(({ key, version }) => [key, version])) });
-    const { where, order, takes } = this.#one(this.#questions);
+    const { where, order, takes } = this.#one(questions);
     const query = { where: where.map(parseCondition), order: order ? parseOrder(order) : [] };
     const prefix = this.#one([rowPrefix, ...partitions.slice(1)]);
     const member = memberOf(this.#stage) ?? lister;
@@ -401,8 +391,7 @@ export class CatalogClients {
           examinedCountMax: Infinity,
         }),
     );
-    // An older member makes the query ignore positions, and the result says so.
-    if (found === undefined || found.ignoresPositions) return;
+    if (found === undefined) return;
     if (found.plans.some(({ index }) => index !== undefined)) this.indexReadCount++;
     const sign = order === undefined ? 0 : order === "a" ? 1 : -1;
     const wanted = entries.filter(({ key, row }) => key.startsWith(prefix) && takes(row))

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { protocolVersionMax } from "../../../consensus/peers/protocol.ts";
 import { clockFaults } from "./faults/clock_faults.ts";
 import type { ClusterNemesis, Faults } from "./faults/fault.ts";
 import { lossFaults } from "./faults/loss_faults.ts";
@@ -34,10 +33,10 @@ export const clusterFaults: Faults = Object.assign({}, ...Object.values(faultGro
 /** The names of all, so that a table shows what never happened. */
 export const clusterFaultNames: readonly string[] = Object.keys(clusterFaults);
 
-/** Restarts the members of older protocols with the newest, which all later starts speak too. */
+/** Restarts the members of the previous release with this one, which all later starts run too. */
 export function finishUpgrade({ members }: Pick<ClusterNemesis, "members">): void {
-  Object.assign(members[0].world, { isUpgraded: true, previousProtocol: undefined });
-  for (const member of members.filter((one) => one.protocolVersion < protocolVersionMax)) {
+  Object.assign(members[0].world, { isMixed: false });
+  for (const member of members.filter(({ isPreviousRelease }) => isPreviousRelease)) {
     member.kill();
     member.start();
   }

@@ -7,6 +7,7 @@
 import type { Scheduler } from "../time/scheduler.ts";
 import { wallStartMicros } from "../time/sim_clock.ts";
 import type { ClusterNotes } from "./cluster_clients.ts";
+import { VersionObserver } from "./cluster_version.ts";
 import { LockAgreement } from "./lock_agreement.ts";
 import type { SimMember } from "./sim_member.ts";
 import { type ShardProgress, shardProgress } from "../../support/server/node_inspection.ts";
@@ -40,6 +41,7 @@ export class ClusterObserver {
   /** Names of members, by their ids and clusters. */
   readonly #names = new Map<string, string>();
   readonly #locks = new LockAgreement();
+  readonly #versions = new VersionObserver();
   lookCount = 0;
   #isOver = false;
 
@@ -71,6 +73,7 @@ export class ClusterObserver {
 
   #look(): void {
     this.lookCount++;
+    this.#notes.wrongs.push(...this.#versions.look(this.#members()));
     for (const member of this.#members()) {
       const { node } = member;
       this.#identify(member);

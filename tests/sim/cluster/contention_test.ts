@@ -6,6 +6,7 @@ import { fewOf, isSweep } from "../../support/share.ts";
 import { noClusterNotes, text } from "./cluster_clients.ts";
 import { ContendedClients } from "./contended_clients.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
+import { withoutRounds } from "./without_rounds.ts";
 import { drawRunKind } from "./run_kind.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
@@ -377,11 +378,13 @@ sampled(
   },
 );
 
-for (const protocolVersion of [14, 15]) {
-  const name =
-    `Waiting for a stuck lock fails no other transaction, under protocol ${protocolVersion}`;
+for (const hasRounds of [false, true]) {
+  const name = `Waiting for a stuck lock fails no other transaction, ${
+    hasRounds ? "with" : "without"
+  } rounds`;
   sampled(name, async () => {
-    using shop = await Shop.open({ replicaCount: 1, protocolVersion });
+    using _ = hasRounds ? undefined : withoutRounds();
+    using shop = await Shop.open({ replicaCount: 1 });
     const { scheduler, members } = shop;
     const [stuck, hot] = [shop.key(2), shop.key(4)];
     // Its coordinator dies while it holds a key, and no other node has that shard.
@@ -399,26 +402,27 @@ for (const protocolVersion of [14, 15]) {
   });
 }
 
-const historyCases: { name: string; protocolVersion: number; rareWay?: BuggifyPoint }[] = [
-  { name: "under protocol 14", protocolVersion: 14 },
-  { name: "under protocol 15", protocolVersion: 15 },
-  { name: "although settles are lost", protocolVersion: 15, rareWay: "round_settle_lost" },
-  { name: "although the receiving nodes decide some", protocolVersion: 15, rareWay: "home_nearby" },
+const historyCases: { name: string; hasRounds?: boolean; rareWay?: BuggifyPoint }[] = [
+  { name: "without rounds", hasRounds: false },
+  { name: "with rounds" },
+  { name: "although settles are lost", rareWay: "round_settle_lost" },
+  { name: "although the receiving nodes decide some", rareWay: "home_nearby" },
 ];
 
-for (const { name, protocolVersion, rareWay } of historyCases) {
+for (const { name, hasRounds = true, rareWay } of historyCases) {
   sampled(`Contended transactions are serializable ${name}`, async () => {
-    using shop = await Shop.open({ protocolVersion });
+    using _rounds = hasRounds ? undefined : withoutRounds();
+    using shop = await Shop.open();
     using _ = takingRareWay((point) => point === rareWay && random.below(4) === 0);
-    const random = new SeededRandom(protocolVersion);
+    const random = new SeededRandom(hasRounds ? 15 : 14);
     const { scheduler, members } = shop;
     const notes = noClusterNotes();
     const stage = { scheduler, random, notes, kind: drawRunKind(random), members: () => members };
     const clients = new ContendedClients({ ...stage, retentionMs: 120_000, isOver: false });
-    await shop.time(() => clients.burst(6), 3, protocolVersion === 14 ? 1 : 5);
+    await shop.time(() => clients.burst(6), 3, hasRounds ? 5 : 1);
     await scheduler.until(clients.judge());
     deepEqual(notes.wrongs, []);
-    equal(shop.countOf("decide_member") > 0, protocolVersion === 15);
+    equal(shop.countOf("decide_member") > 0, hasRounds);
   });
 }
 

@@ -16,23 +16,18 @@ const cases = [
   },
   { roundTripMs: 40, shardCount: 1, writeMax: 1.9, readMax: 0.9 },
   { roundTripMs: 150, shardCount: 1, writeMax: 1.9, readMax: 1.1 },
-  // Without endorsements, a request to a leader that has no lease takes two round trips.
-  { roundTripMs: 150, shardCount: 6, writeMax: 3.6, readMax: 1.9, protocolVersion: 14 },
 ];
 
 for (const { roundTripMs, writeMax, readMax, ...layout } of fewOf(2, cases)) {
   const about = `${layout.shardCount} shards, ${roundTripMs} ms apart, layout ${
     layout.leaderLayout ?? "auto"
   }`;
-  const older = layout.protocolVersion === undefined ? "" : ", on an older protocol";
-  Deno.test(`requests take few round trips with ${about}${older}`, async () => {
+  Deno.test(`requests take few round trips with ${about}`, async () => {
     using cluster = new DistantCluster(roundTripMs, layout);
     await cluster.start();
     const writing = await cluster.roundTrips(write);
     ok(writing <= writeMax, `a write takes ${writing}`);
     const reading = await cluster.roundTrips(read, { requestCount: 6 });
     ok(reading <= readMax, `a read takes ${reading}`);
-    // An older leader cannot decode an endorsement, so none may be sent.
-    if (layout.protocolVersion !== undefined) ok(reading > 1.5, `a read takes ${reading}`);
   });
 }

@@ -1,4 +1,5 @@
 import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
+import { GroupSuccession } from "../../../consensus/group/succession.ts";
 import { metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { isLongRun } from "../../support/share.ts";
@@ -135,7 +136,11 @@ for (const shardCount of [1, 2]) {
       `no key expires early after a transfer without a handover note, with ${shardCount} shards`,
     ignore: !isLongRun,
     async fn() {
-      using cluster = await ExpiringCluster.open({ shardCount, protocolVersion: 15 });
+      const { withNote } = GroupSuccession.prototype;
+      using stack = new DisposableStack();
+      stack.defer(() => GroupSuccession.prototype.withNote = withNote);
+      GroupSuccession.prototype.withNote = (message) => message;
+      using cluster = await ExpiringCluster.open({ shardCount });
       const transfer = () => cluster.transfer();
       const backToBack = cluster.strike("transfer back to back");
       await cluster.expectExactExpiry([transfer, transfer, transfer, transfer, backToBack]);

@@ -20,8 +20,7 @@ const clusterFeatures = [
   "router",
   "zones",
   "archive",
-  "older protocol",
-  "oldest protocol",
+  "previous release",
   "finalizing",
   "clock drift",
   "earlier data",
@@ -52,11 +51,6 @@ const impossiblePairs: ReadonlySet<string> = new Set([
     "forced recovery",
     ...workloadNames.filter((name) => workloads[name].needsShards === true),
   ].map((name) => pairOf("one shard", name)),
-  // The oldest protocol has neither.
-  pairOf("oldest protocol", "archive"),
-  pairOf("oldest protocol", "indexes and drops"),
-  // All members of such a run have the current release.
-  pairOf("oldest protocol", "finalizing"),
   // An overloaded cluster may reject any request.
   pairOf("leaderless shard", "overload"),
   // These are different kinds of run.

@@ -36,7 +36,6 @@ import { scanToLimit } from "../checkers/scan_to_limit.ts";
 import { SimClock } from "../time/sim_clock.ts";
 import { SimDisk } from "../disk/sim_disk.ts";
 import { dataDirectory } from "../node/single_node.ts";
-import { finishUpgrade } from "./cluster_nemesis.ts";
 import { administer, type ClusterNemesis, isIntact, sleep, sleepExactly } from "./faults/fault.ts";
 import { isResharded } from "./resharding_operator.ts";
 import type { SimMember } from "./sim_member.ts";
@@ -105,10 +104,9 @@ export class ForcedRecovery {
     return await isIntact(nemesis);
   }
 
-  /** Upgrades all nodes, and gives the shards the replicas that the recovery needs. Returns the voters with data. */
+  /** Gives the shards the replicas that the recovery needs. Returns the voters with data. */
   async #prepare(): Promise<SimMember[]> {
     const { members } = this.#nemesis;
-    finishUpgrade(this.#nemesis);
     await this.#until(() => members.every(({ node }) => node !== undefined));
     await this.#commit({ kind: "delete", key: kept });
     await sleepExactly(this.#nemesis, 1_000);

@@ -152,10 +152,3 @@ Deno.test("endless moves leave a full disk to renewals and deletes", long, async
   equal((await batch(cluster, [{ ...lock, ifMatch: versionstamp }]))[0].status, 200);
   equal((await cluster.ok(`DELETE queue/q/${id}`)).deleted, true);
 });
-
-Deno.test("moves are ordinary writes in peer protocol 15", long, async () => {
-  using cluster = await LeaseCluster.open({ shardCount: 1, protocolVersion: 15 });
-  await cluster.ok("POST queue/q", 1);
-  await fill(cluster);
-  equal(await cluster.refusal("POST queue/q/take"), "507 disk_full");
-});

@@ -43,7 +43,6 @@ async function holdOne(stage: ClusterStage, member: SimMember): Promise<void> {
   const { node } = member;
   if (node === undefined) return;
   const heldMs = scheduler.nowMs;
-  const before = [...stage.members()];
   const snapshot = hold(node);
   if (snapshot === undefined) return;
   const { installedCount } = member;
@@ -63,9 +62,8 @@ async function holdOne(stage: ClusterStage, member: SimMember): Promise<void> {
   }
   if (member.node === node) {
     const lagMs = heldMs - (snapshot.version - wallStartMicros) / 1_000;
-    // A raft snapshot takes the place of the whole tree. Of a node with the old protocol nobody hears.
-    const mayEnd = lagMs > lagMsMax || member.installedCount > installedCount ||
-      [...before, ...stage.members()].some(({ isOld, wasOldAtMs }) => isOld || wasOldAtMs > heldMs);
+    // A raft snapshot takes the place of the whole tree.
+    const mayEnd = lagMs > lagMsMax || member.installedCount > installedCount;
     if (isEnded() && isTold && !mayEnd && notes.isTimeKept) {
       const ageMs = scheduler.nowMs - heldMs;
       notes.wrongs.push(

@@ -60,7 +60,6 @@ export class LargeCluster {
       isHeadless: true,
       latencyMs: 0.2,
       shardCount,
-      isUpgraded: true,
       note: () => {},
       onFatal: (_member, error) => this.#failures.push(error),
     };

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { protocolSince } from "../../../consensus/peers/protocol.ts";
+import { isPacket } from "../../../consensus/peers/relay_wire.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { withShare } from "../../support/share.ts";
 import {
@@ -123,7 +123,8 @@ Deno.test("the overview of every node names a broken link for as long as it last
 });
 
 Deno.test("members that cannot relay report the shards that a broken link blocks", async () => {
-  using cluster = new PlainCluster(1, { ...three, protocolVersion: protocolSince.relay - 1 });
+  using cluster = new PlainCluster(1, three);
+  cluster.network.tap = (frame) => isPacket(frame) ? [] : [{ frame, lateMs: 0 }];
   const [oracle, other] = await cluster.settle();
   const middle = cluster.members.find((member) => member !== oracle && member !== other);
   ok(middle !== undefined);

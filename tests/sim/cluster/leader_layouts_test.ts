@@ -112,24 +112,6 @@ Deno.test("leaders gather again after a failover and a drain, but never on a wit
   ok(cluster.oracle !== drained);
 });
 
-Deno.test("leaders stay spread during a rolling upgrade, and gather after it", async () => {
-  for (const protocolVersion of [13, 14, 15]) {
-    using cluster = new LoadedCluster({ protocolVersion });
-    await cluster.settle();
-    Object.assign(cluster.members[0].world, { protocolVersion: undefined });
-    for (const member of cluster.members) {
-      const before = await cluster.status();
-      deepEqual([before.layout, cluster.leaders.length], ["spread: upgrade", 3]);
-      await cluster.scheduler.run(5_000);
-      deepEqual(await cluster.status(), before);
-      member.kill();
-      member.start();
-      await cluster.scheduler.run(12_000);
-    }
-    await expectTogether(cluster, "default");
-  }
-});
-
 Deno.test(
   "leaders spread from a node under a CPU limit, and gather only if the work fits that limit",
   { ignore: !isSweep },

@@ -9,7 +9,6 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { ShardError } from "../../../server/node/mod.ts";
 import { shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
 import type { Check, Command, Database } from "../../../sharding/shard/api/database.ts";
@@ -55,7 +54,7 @@ const value = text("1");
 
 /**
  * Makes one shard leaderless, requires service from the others, and ends the fault. The cluster must be healthy, with
- * buggify points off. It does nothing in an overloaded run, beside an older or absent member, during a split, merge or
+ * buggify points off. It does nothing in an overloaded run, beside an absent member, during a split, merge or
  * move, or unless there are several shards with several voters.
  *
  * @returns The number of requests that it has checked.
@@ -88,10 +87,10 @@ async function drawTarget(
 ): Promise<Target | undefined> {
   const asked = members.find(({ node }) => node?.cluster.isMetaLeader);
   const cluster = asked?.node?.cluster;
-  const isCurrent = members.every(({ node, protocolVersion }) =>
-    node !== undefined && protocolVersion >= protocolSince.expiringReadLocks
-  );
-  if (asked === undefined || cluster === undefined || !isCurrent || kind.isNarrow) return undefined;
+  const areAllOpen = members.every(({ node }) => node !== undefined);
+  if (asked === undefined || cluster === undefined || !areAllOpen || kind.isNarrow) {
+    return undefined;
+  }
   const view = await cluster.view(asked.deadline(1_000)).catch(() => undefined);
   const isSteady = view !== undefined && !view.isChanging && cluster.resharding === undefined &&
     view.members.every(({ isAlive }) => isAlive);

@@ -77,7 +77,6 @@ export class PlainCluster {
       common: { retentionMs: 120_000, isNarrow: false, isRoomy: true },
       latencyMs: 0.2,
       shardCount: seed % 2 === 0 ? 1 : 3,
-      isUpgraded: true,
       note: () => {},
       onFatal: (_member, error) => this.#failures.push(error),
       ...fixed,

@@ -121,9 +121,9 @@ export class QueueEdits {
 
   #commit(
     mutations: readonly object[],
-    code: string = "upgrading",
+    ...codes: string[]
   ): Promise<Reply<Committed> | undefined> {
-    return this.#ledger.requests.idempotent("POST /v1/txn", { body: { mutations }, codes: [code] });
+    return this.#ledger.requests.idempotent("POST /v1/txn", { body: { mutations }, codes });
   }
 
   async #soon<Result>(request: () => Promise<Result>): Promise<Result> {

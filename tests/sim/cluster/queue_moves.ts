@@ -86,7 +86,7 @@ export class QueueMoves {
   async #commit(mutations: readonly object[], checks: readonly object[] = []): Promise<void> {
     await this.#ledger.requests.idempotent("POST /v1/txn", {
       body: { checks, mutations },
-      codes: ["upgrading", "delivery_lost", "check_failed"],
+      codes: ["delivery_lost", "check_failed"],
     });
   }
 }

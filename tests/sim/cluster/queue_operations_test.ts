@@ -1,5 +1,5 @@
 /**
- * Queues in a cluster that is out of space, partly upgraded, shared by tenants, or monitored.
+ * Queues in a cluster that is out of space, shared by tenants, or monitored.
  *
  * @module
  */
@@ -104,8 +104,7 @@ for (const limit of ["disk", "quota"]) {
   });
 
   Deno.test(`refusals are counted and reported on a full ${limit}`, long, async () => {
-    // Refusals need no protocol feature.
-    using cluster = await LeaseCluster.open({ ...alone, shardCount: 2, protocolVersion: 17 });
+    using cluster = await LeaseCluster.open({ ...alone, shardCount: 2 });
     const { jobId } = await cluster.ok("POST queue/q?attempts=2", 1);
     const [{ disk }] = cluster.members;
     if (limit === "disk" && disk) disk.freeSpaceBytes = () => 0;
@@ -132,12 +131,6 @@ for (const limit of ["disk", "quota"]) {
     deepEqual([item.refusals, (await cluster.ok("GET queue/q")).refused], [3, undefined]);
   });
 }
-
-Deno.test("no job is replaced in peer protocol 16", long, async () => {
-  using cluster = await LeaseCluster.open({ shardCount: 1, protocolVersion: 16 });
-  equal(await cluster.refusal("POST queue/q?job_id=a&replace", 1), "503 upgrading");
-  deepEqual(await cluster.keys(), []);
-});
 
 Deno.test("metrics cover all queues with a bounded number of labels", long, async () => {
   using cluster = await LeaseCluster.open(alone);

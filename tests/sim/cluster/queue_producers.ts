@@ -73,12 +73,11 @@ export class QueueProducers {
     const time = due === undefined ? `delay=${delay}` : `due=${due}`;
     const query = `attempts=${attempts}&${time}&backoff=${backoff}` +
       (jobId === undefined ? "" : `&job_id=${encodeURIComponent(jobId)}`);
-    const codes = jobId === undefined ? [] : ["upgrading"];
     this.#record(
       first,
       choice === 0
-        ? await requests.idempotent(`POST /v1/queue/${queue.name}?${query}`, { body: value, codes })
-        : await requests.inBatch(first.operation, { codes }),
+        ? await requests.idempotent(`POST /v1/queue/${queue.name}?${query}`, { body: value })
+        : await requests.inBatch(first.operation),
     );
   }
 
@@ -128,10 +127,7 @@ export class QueueProducers {
     if (isFailing) { for (const { job } of items) job.enqueue = "failed"; }
     const reply = await requests.idempotent<AllEnqueued>("POST /v1/txn", {
       body: { checks, mutations: [{ op: "add", key, value: 1 }, ...enqueues] },
-      codes: [
-        ...isFailing ? ["check_failed"] : [],
-        ...enqueues.some(({ jobId }) => jobId !== undefined) ? ["upgrading"] : [],
-      ],
+      codes: isFailing ? ["check_failed"] : [],
     });
     if (isFailing) return;
     for (const [at, item] of items.entries()) {
@@ -152,8 +148,7 @@ export class QueueProducers {
     if (added === undefined || (operation.jobId !== undefined && body.jobId === undefined)) {
       ledger.fail(`The enqueue of ${job.name} has the response ${JSON.stringify(body)}`);
     }
-    // A lost attempt may have stored the job before the first use of job IDs. Then only a take fixes its ID.
-    const jobId = operation.jobId === undefined && reply.isRetried ? undefined : body.jobId;
+    const { jobId } = body;
     ledger.observe(queue, { jobId, value: job.name });
     if (added === false) return;
     const version = versionOf(body);

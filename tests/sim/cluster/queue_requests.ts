@@ -11,11 +11,9 @@ import { type Broken, HttpConnections, type HttpDoor, type HttpRequest } from ".
 export interface Reply<Body> {
   /** Undefined unless the status is 200. */
   readonly body: Body | undefined;
-  /** The code of an error. After `upgrading`, no attempt of the request was applied. */
+  /** The code of an error. */
   readonly code?: string;
   readonly failedAcks?: readonly number[];
-  /** Set if an attempt without a reply may have been applied. */
-  readonly isRetried?: boolean;
 }
 
 /** Options of a request. */
@@ -72,25 +70,16 @@ export class QueueRequests {
     const request = requestOf(line, options, { "idempotency-key": `queue.${++this.#keyCount}` });
     const wantedCount = random.below(6) === 0 ? 2 : 1;
     const replies: Reply<Body>[] = [];
-    let isRetried = false;
     for (let count = 0; count < attemptCountMax && replies.length < wantedCount; count++) {
       if (count > 0 && stage.isOver && !this.#isReliable) break;
       const copies = random.below(8) === 0 ? [request, request] : [request];
       const answers = await Promise.all(copies.map((copy) => this.#send<Body>(copy, options)));
-      const known = answers.filter((answer) => typeof answer === "object");
-      replies.push(...known.filter(({ code }) => code !== "upgrading"));
-      isRetried ||= answers.includes("unknown");
-      // The refusal of one attempt says nothing about the others.
-      if (!isRetried && replies.length === 0 && known.length > 0) return known[0];
+      replies.push(...answers.filter((answer) => typeof answer === "object"));
     }
     if (replies.length === 0) return undefined;
-    // A node omits job IDs while it cannot use them, so one reply may have them and another not.
-    const withoutIds = replies.find(({ body }) =>
-      !("jobId" in Object(body) || "jobIds" in Object(body))
-    );
-    const texts = new Set(replies.map((reply) => rememberedPart(reply, withoutIds === undefined)));
+    const texts = new Set(replies.map(rememberedPart));
     if (texts.size > 1) notes.wrongs.push(`Retries of ${line} differ: ${[...texts].join(" and ")}`);
-    return { ...withoutIds ?? replies[0], isRetried };
+    return replies[0];
   }
 
   /** As `idempotent`, for the only operation of a batch. */
@@ -164,13 +153,12 @@ export function timeOf(text: string): number {
  * Returns what every retry must repeat. Where a request has changed nothing, its versionstamp and the `id` of the job
  * that was in its way come from a new read.
  */
-function rememberedPart({ body, ...refusal }: Reply<unknown>, hasJobIds: boolean): string {
+function rememberedPart({ body, ...refusal }: Reply<unknown>): string {
   const fields = { ...refusal, ...Object(body) };
-  if (!hasJobIds) fields.jobId = fields.jobIds = undefined;
   if (fields.added === false || fields.deleted === false) {
     fields.id = fields.versionstamp = undefined;
   }
-  fields.results &&= fields.results.map((body: unknown) => rememberedPart({ body }, hasJobIds));
+  fields.results &&= fields.results.map((body: unknown) => rememberedPart({ body }));
   fields.ids &&= fields.ids.filter((_: string, at: number) => fields.added[at]);
   return JSON.stringify(Object.entries(fields).filter(([, value]) => value !== undefined));
 }

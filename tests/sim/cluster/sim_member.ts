@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ok } from "node:assert/strict";
 import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
 import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
@@ -10,8 +11,11 @@ import { Node } from "../../../server/node/lifecycle.ts";
 import type { MemberRole, NodeUsage } from "../../../server/node/mod.ts";
 import type { LinksConfig } from "../../../server/links/links.ts";
 import type { BootstrapChecks } from "../../../sharding/cluster/bootstrap/earlier_cluster.ts";
+import { readIdentity } from "../../../sharding/cluster/directory/identity.ts";
+import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
-import { coverageMark, type Logger, type Random } from "../../../storage/env/mod.ts";
+import { coverageMark, ignoring, type Logger, type Random } from "../../../storage/env/mod.ts";
+import { StorageError } from "../../../storage/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { crashed, type Damage, processKill } from "../disk/disk_damage.ts";
 import { DiskImage } from "../disk/disk_image.ts";
@@ -43,13 +47,13 @@ export interface MemberWorld {
   readonly latencyMs: number;
   readonly shardCount: number;
   readonly replicaCount?: number;
-  /** Set if no member speaks the oldest protocol. */
-  readonly isUpgraded?: boolean;
-  /** The protocol of an earlier release, which half of all starts speak. */
-  readonly previousProtocol?: number;
-  /** Set if every start runs the current release, with the older protocol as its `--peer-protocol`. */
+  /** Set if half of all starts run the previous release, unless the data directory no longer allows that. */
+  readonly isMixed?: boolean;
+  /** Set if this release starts with the previous protocol as its `--peer-protocol`. */
   readonly isPinned?: boolean;
-  /** Pins the peer protocol of all members. */
+  /** Set once an operator has tried to finalize the upgrade. */
+  readonly isFinalizing?: boolean;
+  /** The protocol of all starts. Without `isPinned`, the previous one means the previous release. */
   readonly protocolVersion?: number;
   /** The archive that all members know. */
   readonly archive?: { target(): ArchiveTarget };
@@ -87,13 +91,9 @@ export interface MemberSetting {
   readonly rate: number;
 }
 
-const oldShare = 6;
-/** The protocols from which a rolling upgrade must work. */
-export const releasedProtocols: readonly number[] = [14, 13, 15, 16, 17, 18];
-
-/** Draws the `previousProtocol` of a run. One run in four has one. */
-export function drawPreviousProtocol(random: Random): number | undefined {
-  return releasedProtocols.at(random.below(4 * releasedProtocols.length));
+/** Draws the `isMixed` of a run. */
+export function drawIsMixed(random: Random): boolean {
+  return random.below(4) === 0;
 }
 
 /** Longest turns that work leaves to others, one drawn for each: mostly there is nothing else to do. */
@@ -121,6 +121,8 @@ export class SimMember {
   #image = new DiskImage();
   /** Set if its disk has lost something, and it has not opened since. */
   #isWiped = false;
+  /** Set once the previous release has stopped at the cluster version. */
+  #needsUpgrade = false;
   #jumpMicros = 0;
   #suspendedAtMs: number | undefined;
   #process: Process | undefined;
@@ -147,10 +149,12 @@ export class SimMember {
   startedAtMs = 0;
   /** The newest protocol that it has offered since its last start. */
   protocolVersion = protocolVersionMax;
-  /** Set while it speaks the oldest version of the peers' protocol. */
-  isOld = false;
-  /** Last time when it was seen to end a life in which it spoke that. */
-  wasOldAtMs = -Infinity;
+  /** Set if its last start ran the previous release: this code, which then cannot use the newest protocol. */
+  isPreviousRelease = false;
+  /** Set once it has offered the newest protocol, or has run this release while an operator tried to finalize. */
+  hasConsented = false;
+  /** How often its disk was replaced or has lost files. */
+  diskLossCount = 0;
   /** Set if entries that it had acknowledged are gone with its disk, or a part of it. */
   isRobbed = false;
   /** Set if a start has said that it is no longer a member. */
@@ -233,25 +237,12 @@ export class SimMember {
       latencyMs: () => this.latencyMs * (0.5 + random.fraction()),
       hasAsyncRemoval: true,
     });
-    if (this.isOld) this.wasOldAtMs = scheduler.nowMs;
-    // In the middle of a rolling restart some are older than others.
-    const isDrawn = random.below(oldShare) === 0;
-    // No archive begins beside a program that does not know archives.
-    this.isOld = isDrawn && this.world.archive === undefined && this.world.isUpgraded !== true;
-    const protocolVersion = this.protocolVersion = this.world.protocolVersion ??
-      (this.isOld ? protocolVersionMin : this.#drawProtocol());
-    if (protocolVersion < protocolVersionMax) {
-      this.world.note(this.name, "speaks an older protocol", { protocolVersion });
-      coverageMark("member of protocol 18", protocolVersion === 18);
-      coverageMark("member of protocol 17", protocolVersion === 17);
-      coverageMark("member of protocol 16", protocolVersion === 16);
-      coverageMark("member of protocol 15", protocolVersion === 15);
-      coverageMark("member of protocol 14", protocolVersion === 14);
-      coverageMark("member of protocol 13", protocolVersion === 13);
-    }
-    const { whenRunning } = clock;
-    const { isPinned } = this.world;
-    const transport = network.transport(this.address, { protocolVersion, isPinned, whenRunning });
+    this.#chooseRelease(disk);
+    const transport = network.transport(this.address, {
+      protocolVersion: this.protocolVersion,
+      whenRunning: clock.whenRunning,
+      canRaiseProtocol: () => this.#canRaiseProtocol(process),
+    });
     const process: Process = {
       disk,
       clock,
@@ -297,6 +288,7 @@ export class SimMember {
     this.kill();
     this.#image = image;
     this.#isWiped = true;
+    this.diskLossCount++;
   }
 
   /** A file or a folder is gone from its disk. Only while it is down. */
@@ -307,6 +299,7 @@ export class SimMember {
     // No loss of power brings it back.
     this.#image.apply({ kind: "sync_directory", path: folder, upTo, isFailed: false });
     this.#isWiped = true;
+    this.diskLossCount++;
   }
 
   /** Moves its wall clock, for this life and later ones. */
@@ -371,6 +364,11 @@ export class SimMember {
       onFatal,
     });
     this.#isWiped = false;
+    if (this.isPreviousRelease) {
+      const protocol = protocolVersionMin;
+      const report = packBody({ protocol, protocolMax: protocol, commonProtocol: protocol });
+      process.node.peers.handle("upgrade_report", () => Promise.resolve(report));
+    }
     if (this.world.isHeadless === true) return;
     const { node } = process;
     const readPolicy = readPolicies[this.#random.below(readPolicies.length)];
@@ -415,11 +413,41 @@ export class SimMember {
     };
   }
 
-  #drawProtocol(): number {
-    const { random, previousProtocol, isPinned } = this.world;
-    return previousProtocol !== undefined && (isPinned || random.below(2) === 0)
-      ? previousProtocol
+  #chooseRelease(disk: SimDisk): void {
+    const { isMixed, isPinned = false, isFinalizing = false, protocolVersion: given } = this.world;
+    ok(given === undefined || given >= protocolVersionMin, `No member speaks protocol ${given}`);
+    const wantsPrevious = isMixed
+      ? this.#random.below(2) === 0
+      : !isPinned && given === protocolVersionMin;
+    const isPrevious = wantsPrevious && !this.#needsUpgrade &&
+      ignoring(StorageError, () => readIdentity(disk, dataDirectory))?.protocol === undefined;
+    const isRollback = isPrevious && !this.isPreviousRelease && this.startCount > 1;
+    coverageMark("rollback of a pinned member", isRollback && isPinned);
+    coverageMark("member of the previous release", isPrevious);
+    if (isPrevious) this.world.note(this.name, "runs the previous release");
+    this.isPreviousRelease = isPrevious;
+    this.protocolVersion = isPrevious
+      ? protocolVersionMin
+      : isPinned
+      ? given ?? protocolVersionMin
       : protocolVersionMax;
+    this.hasConsented ||= this.protocolVersion === protocolVersionMax ||
+      (isFinalizing && !isPrevious);
+  }
+
+  /** The previous release stops at a higher cluster version, and its operator starts this one. */
+  #canRaiseProtocol(process: Process): boolean {
+    if (this.#process !== process) return false;
+    if (!this.isPreviousRelease) return true;
+    this.#needsUpgrade = true;
+    process.clock.whenRunning(() =>
+      this.world.scheduler.after(0, () => {
+        if (this.#process !== process) return;
+        this.kill();
+        this.start();
+      })
+    );
+    return false;
   }
 
   #nextOptions(): Partial<NodeOptions> {

@@ -36,8 +36,8 @@ export interface Weather {
 export interface SimProcess {
   /** The newest version of the peers' protocol that it speaks. */
   readonly protocolVersion: number;
-  /** Set if that version comes from `--peer-protocol`, and not from an older release. */
-  readonly isPinned?: boolean;
+  /** Is told when the cluster version exceeds that. @returns Whether the process can use it. */
+  canRaiseProtocol?(): boolean;
   /** Holds back while it is paused. */
   whenRunning(run: () => void): void;
 }
@@ -169,7 +169,7 @@ export class SimNetwork {
 export class SimTransport implements Transport {
   readonly address: string;
   protocolVersion: number;
-  readonly #isPinned: boolean;
+  readonly #process: SimProcess;
   readonly #network: SimNetwork;
   readonly #gate: (run: () => void) => void;
   #handler: TransportHandler | undefined;
@@ -184,16 +184,16 @@ export class SimTransport implements Transport {
     this.#network = network;
     this.address = address;
     this.protocolVersion = process.protocolVersion;
-    this.#isPinned = process.isPinned === true;
+    this.#process = process;
     this.#gate = (run) => process.whenRunning(run);
   }
 
-  get protocolVersionMax(): number | undefined {
-    return this.#isPinned ? this.protocolVersion : undefined;
+  get protocolVersionMax(): number {
+    return this.protocolVersion;
   }
 
   raiseProtocol(version: number): void {
-    this.protocolVersion = version;
+    if (this.#process.canRaiseProtocol?.() ?? true) this.protocolVersion = version;
   }
 
   start(handler: TransportHandler): Promise<void> {

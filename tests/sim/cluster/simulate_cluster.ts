@@ -8,7 +8,7 @@
  *    or without one of its zones (`zone_loss.ts`), or beside a shard that has no leader (`leaderless_shard.ts`).
  * 3. **Judgement**: what clients were told fits one order of real time, nothing acknowledged is lost, and
  *    replicas and logs are the same. With a witness, and in some other runs, logs must also stay near their
- *    bound while only one key is written.
+ *    bound while only one key is written. At last the cluster must reach the newest version (`cluster_version.ts`).
  * 4. **Forced recovery**, in half of the runs with several shards: see `forced_recovery.ts`.
  *
  * Each seed draws its cluster, and a subset of the workloads and faults (`swarm.ts`). Every fifth seed is an idle run instead: see `idle/simulate_idle.ts`.
@@ -29,7 +29,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { ConsensusError } from "../../../consensus/mod.ts";
-import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { MemberRole } from "../../../server/node/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
@@ -49,6 +48,7 @@ import { judgeCluster, noClusterCounts } from "./cluster_judge.ts";
 import { finishUpgrade, mendCluster } from "./cluster_nemesis.ts";
 import { judgeArchive } from "./archive_judge.ts";
 import { ClusterObserver } from "./cluster_observer.ts";
+import { expectNewestVersion } from "./cluster_version.ts";
 import { withMarks } from "./coverage_marks.ts";
 import { simulateIdle } from "./idle/simulate_idle.ts";
 import type { ClusterReport } from "./cluster_report.ts";
@@ -76,8 +76,8 @@ import {
 } from "./resharding_operator.ts";
 import { drawRunKind, hasOneShard, isIdleSeed, type RunKind } from "./run_kind.ts";
 import { drawArchive, runArchiveJobs, runWholeStates, type SimArchive } from "./sim_archive.ts";
-import { drawPin, UpgradeOperator } from "./upgrade_operator.ts";
-import { drawPreviousProtocol, type MemberWorld, SimMember } from "./sim_member.ts";
+import { UpgradeOperator } from "./upgrade_operator.ts";
+import { drawIsMixed, type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
 import { type TellLine, Trace } from "./trace.ts";
 import { completeSwarm, drawSwarm, slowdownOf, type Swarm } from "./swarm.ts";
@@ -226,14 +226,16 @@ async function simulateBusy(
     throw new Error(`The cluster does not serve again:\n${await pictures(run)}`, { cause: error });
   }
   await scheduler.until(waitUntil(stage, () => stage.notes.outcomes.has("committed"), mendedMsMax));
-  if (run.features.finalizing) await scheduler.until(upgrading.judge(mendedMsMax), 2 * mendedMsMax);
+  if (run.features.finalizing) {
+    await upgrade(run, rareWays);
+    await scheduler.until(upgrading.judge(mendedMsMax), 2 * mendedMsMax);
+  }
   easing.cancel();
   // The remaining phases are long, and send requests of their own.
   if (stage.pace !== undefined) stage.pace.slowdown *= 5;
   await outlastPartialFault(run, rareWays);
   await outlastStrandedOracle(run, rareWays);
   if (kind.quietMsMax < Infinity && nemesis.members.some(({ zone }) => zone !== "")) {
-    await upgrade(run, rareWays);
     rareWays[Symbol.dispose]();
     await outlastZoneLoss(nemesis);
     await scheduler.until(serving(run), mendedMsMax);
@@ -243,11 +245,7 @@ async function simulateBusy(
   const hasEveryWorkload = swarm.workloads.length === workloadNames.length;
   const losesShard = hasEveryWorkload || random.fork("leaderless").below(4) === 0;
   if (losesShard && kind.quietMsMax < Infinity && !hasOneShard(kind)) {
-    const { previousProtocol = Infinity } = nemesis.members[0].world;
-    await upgrade(run, rareWays);
     rareWays[Symbol.dispose]();
-    // Read locks from before this upgrade have no expiry, so their transactions must end before the fault begins.
-    if (previousProtocol < protocolSince.expiringReadLocks) await scheduler.run(10_000);
     leaderlessCount = await outlastLeaderlessShard(nemesis, stage.notes);
     await scheduler.until(serving(run), mendedMsMax);
     if (kind.replicaCount !== undefined) await scheduler.until(resharded(run), mendedMsMax);
@@ -281,14 +279,19 @@ async function simulateBusy(
   if (hasWitness || random.fork("log sizes").below(8) === 0) {
     // The bound holds for sound disks, and `rotUnread` may have left a table unreadable.
     mendCluster(nemesis);
-    // A witness keeps its bound by asking for flushes, which members of older protocols do not know.
-    if (hasWitness) await upgrade(run, rareWays);
     const calming = scheduler.after(mendedMsMax, () => rareWays[Symbol.dispose]());
     await judgeLogSizes(nemesis.members, scheduler);
     calming.cancel();
   }
   await checkSpace(scheduler, nemesis.members);
   await judgeMemory(nemesis.members, scheduler);
+  if (nemesis.members[0].world.isMixed) {
+    mendCluster(nemesis);
+    await upgrade(run, rareWays);
+  }
+  const calming = scheduler.after(mendedMsMax / 2, () => rareWays[Symbol.dispose]());
+  await expectNewestVersion(nemesis, mendedMsMax);
+  calming.cancel();
   observer.stop();
   const reshardedCount = reshardedCountOf(judge);
   const movedCount = movedCountOf(judge);
@@ -365,11 +368,8 @@ function begin(
   const members: SimMember[] = [];
   const archive = drawArchive(scheduler, random);
   if (archive !== undefined) trace.note("run", "has an archive");
-  // A member of the oldest protocol turns most features off, and allows neither declarations nor an archive.
-  const hasOldest = kind.isDeclaring !== true && archive === undefined &&
-    random.fork("oldest protocol").below(3) === 0;
-  const previousProtocol = drawPreviousProtocol(random.fork("protocols"));
-  const mayPin = givenKind === undefined && !hasOldest && previousProtocol === undefined;
+  const isMixed = drawIsMixed(random.fork("protocols"));
+  const isPinned = givenKind === undefined && random.fork("pin").below(isMixed ? 3 : 10) === 0;
   const world: MemberWorld = {
     over,
     scheduler,
@@ -387,9 +387,8 @@ function begin(
     },
     latencyMs: kind.latencyMs,
     shardCount: kind.shardCount,
-    isUpgraded: !hasOldest,
-    previousProtocol,
-    ...mayPin && drawPin(random.fork("pin")),
+    isMixed,
+    isPinned,
     note: trace.note,
     onFatal: (member, error, hasOpened) => {
       trace.note(member.name, "ended itself", { reason: String(error) });
@@ -472,9 +471,8 @@ function begin(
     "router": hasRouter,
     "zones": zoneOf(0) !== "",
     "archive": archive !== undefined,
-    "older protocol": world.previousProtocol !== undefined,
-    "oldest protocol": hasOldest,
-    "finalizing": world.isPinned === true,
+    "previous release": isMixed,
+    "finalizing": isPinned,
     "clock drift": !notes.isTimeKept,
     "earlier data": kind.earlierSizeBytes > 0,
     "overload": kind.isNarrow,
@@ -506,13 +504,11 @@ async function outlastPartialFault(run: ClusterRun, rareWays: Disposable): Promi
   const random = run.random.fork("lasting");
   if (kind.quietMsMax === Infinity || random.below(hasOneShard(kind) ? 4 : 2) !== 0) return;
   const stage = { scheduler, network, members, random };
-  if (members[0].world.previousProtocol !== undefined && random.below(3) > 0) {
-    // The protocol changes under the clients, and the members can relay afterwards.
+  if (members[0].world.isMixed && random.below(3) > 0) {
+    // The cluster version rises under the clients.
     await upgrade(run, rareWays);
   }
-  const canRelay = members.length >= 3 &&
-    members.every(({ protocolVersion }) => protocolVersion >= protocolSince.relay);
-  const names = canRelay ? Object.keys(lastingLinkFaults) : [];
+  const names = members.length >= 3 ? Object.keys(lastingLinkFaults) : [];
   const fault = names.at(random.below(names.length + 1)) ?? "lasting dead minority";
   if (fault in lastingLinkFaults) lastingLinkFaults[fault](stage);
   else if (await scheduler.until(isWhole(nemesis), mendedMsMax)) killMinority(stage, 1);

@@ -71,7 +71,6 @@ export class SpaceCluster {
       isHeadless: true,
       latencyMs: 0.2,
       shardCount: seed % 2 === 0 ? 1 : 3,
-      isUpgraded: true,
       note: () => {},
       onFatal: (_member, error) => this.#failures.push(error),
     };

@@ -1,40 +1,18 @@
 /**
- * An operator who finalizes an upgrade over HTTP, while faults strike. Every start of a member is pinned to the
- * previous protocol, also after finalizing.
+ * An operator who finalizes an upgrade over HTTP, while faults strike. Every start of this release is pinned to the
+ * previous protocol, also after finalizing. In a mixed run, members also roll back while that is possible.
  *
  * @module
  */
 import { ok } from "node:assert/strict";
-import { protocolVersionMax } from "../../../consensus/mod.ts";
 import { coverageMark, type Random } from "../../../storage/env/mod.ts";
+import { usesNewestProtocol } from "./cluster_version.ts";
 import { type ClusterNemesis, sleepExactly } from "./faults/fault.ts";
 import { HttpConnections } from "./http_door.ts";
-import { type MemberWorld, releasedProtocols, type SimMember } from "./sim_member.ts";
 
 type Stage = Pick<ClusterNemesis, "scheduler" | "random" | "members" | "kind" | "note" | "wrong">;
 
-/** Of the runs that have no older release, one in this many is pinned. */
-const pinnedShare = 6;
 const pollMs = 200;
-
-/** Draws whether a run begins with an upgrade that is not finalized. */
-export function drawPin(random: Random): Pick<MemberWorld, "previousProtocol" | "isPinned"> {
-  const previousProtocol = releasedProtocols.at(
-    random.below(pinnedShare * releasedProtocols.length),
-  );
-  return previousProtocol === undefined ? {} : { previousProtocol, isPinned: true };
-}
-
-/** Tells whether all members run, and use the newest protocol on all their connections. */
-export function usesNewestProtocol(members: readonly SimMember[]): boolean {
-  return members.every(({ node }) =>
-    node?.peers.ownProtocol === protocolVersionMax &&
-    members.every(({ identity: { nodeId } }) =>
-      nodeId === node.cluster.identity.nodeId ||
-      node.peers.protocolOf(nodeId) === protocolVersionMax
-    )
-  );
-}
 
 /** The operator of one run. */
 export class UpgradeOperator {
@@ -79,8 +57,11 @@ export class UpgradeOperator {
   /** Finalizes through a random member or, once that has succeeded, reads the state. */
   async #request(): Promise<string> {
     const { members, note, wrong } = this.#stage;
-    const { door, name } = members[this.#random.below(members.length)];
+    const { door, name, isPreviousRelease } = members[this.#random.below(members.length)];
     if (door === undefined) return `${name} is down`;
+    if (isPreviousRelease) return `${name} runs the previous release`;
+    Object.assign(members[0].world, { isFinalizing: true });
+    for (const member of members) member.hasConsented ||= !member.isPreviousRelease;
     const response = await this.#connections.send(door, {
       method: this.#isFinalized ? "GET" : "POST",
       target: `/v1/admin/upgrade${this.#isFinalized ? "" : "/finalize"}`,

@@ -3,9 +3,9 @@ import { protocolVersionMax } from "../../../consensus/mod.ts";
 import type { ClusterControl } from "../../../server/node/admin/control.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { introduction } from "../../sharding/cluster/member_fixture.ts";
+import { usesNewestProtocol } from "./cluster_version.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
 import type { SimMember } from "./sim_member.ts";
-import { usesNewestProtocol } from "./upgrade_operator.ts";
 
 const previous = protocolVersionMax - 1;
 
@@ -39,19 +39,18 @@ Deno.test("finalizing reaches every role, closes no connection and outlasts the 
   using cluster = await pinnedCluster({
     roles: ["data", "data", "witness"],
     joining: ["learner", "router"],
-    protocolVersion: 13,
   });
   const { members, scheduler, network } = cluster;
   const [first, second, , learner, router] = members;
   const before = await status(router);
-  deepEqual([before.state, before.downgradeProtocol], ["ready", 13]);
+  deepEqual([before.state, before.downgradeProtocol], ["ready", previous]);
   let closedCount = 0;
   for (const member of members) nodeOf(member).peers.onPeer({ down: () => closedCount++ });
   equal(await finalize(router), "done");
   ok(usesNewestProtocol(members));
   equal(closedCount, 0);
 
-  // Relaying came with protocol 15, and works on the connections that were opened before.
+  // Relaying works on the connections that were opened before.
   network.cuts.add(`${first.address}>${second.address}`);
   await scheduler.run(5_000);
   equal(nodeOf(first).peers.relaysTo(second.identity.nodeId).length, 1);
@@ -101,18 +100,6 @@ Deno.test("a member that is down, silent or older blocks finalizing, but only on
   equal(await finalize(first), "done");
 });
 
-Deno.test("a member that dies while the upgrade is finalized withholds no feature", async () => {
-  using cluster = await pinnedCluster({ joining: ["learner"], protocolVersion: 16 });
-  const [first, , , learner] = cluster.members;
-  const { cluster: admin, peers } = nodeOf(first);
-  const { nodeId } = learner.identity;
-  admin.onAccess(() => peers.ownProtocol > 16 && learner.kill());
-  ok(!admin.features.isAvailable("bulkColocation"));
-  equal(await finalize(first), "done");
-  equal(peers.protocolOf(nodeId), 16);
-  ok(admin.features.isAvailable("bulkColocation"));
-});
-
 Deno.test("a renegotiated version ends with its connection", async () => {
   using cluster = await pinnedCluster();
   const { members: [first, second], scheduler } = cluster;
@@ -123,11 +110,11 @@ Deno.test("a renegotiated version ends with its connection", async () => {
   // Its next handshake is that of the previous release.
   const transport = cluster.network.at(second.address);
   ok(transport !== undefined);
-  transport.protocolVersion = 14;
+  transport.protocolVersion = previous;
   cluster.network.at(cluster.members[2].address)?.kill();
   cluster.network.reset(first.address, second.address);
   await scheduler.run(150);
-  equal(versions.at(0), 14);
+  equal(versions.at(0), previous);
 });
 
 Deno.test("finalizing works on full disks, and survives a restart", async () => {
@@ -138,7 +125,12 @@ Deno.test("finalizing works on full disks, and survives a restart", async () => 
     disk.capacityBytes = 0;
   }
   equal(await finalize(members[0]), "done");
-  ok(usesNewestProtocol(members));
+  for (const { peers } of members.map(nodeOf)) {
+    const others = members.filter(({ node }) => node?.peers !== peers);
+    for (const { identity } of others) equal(peers.protocolOf(identity.nodeId), protocolVersionMax);
+  }
+  // A node uses a version only once its directory has it.
+  deepEqual(versionsOf(members), [previous, previous, previous]);
   for (const member of members) member.kill();
   for (const member of members) member.start();
   await scheduler.run(10_000);
@@ -173,20 +165,6 @@ Deno.test("an older node whose join is overtaken by finalizing is refused", asyn
     message: /finalized/,
   });
   ok((await cluster.scheduler.until(finalizing)).isDone);
-});
-
-Deno.test("a pinned node that joins a finalized cluster suspends no feature", async () => {
-  using cluster = await pinnedCluster({ joining: ["learner"], protocolVersion: 16 });
-  const [first, , , learner] = cluster.members;
-  equal(await finalize(first), "done");
-  const { cluster: admin, peers } = nodeOf(first);
-  const { features } = admin as ClusterControl;
-  const refusals = new Set<string | undefined>();
-  peers.onPeer({ up: () => refusals.add(features.commandRefusal("patchTtls")) });
-  learner.replaceDisk();
-  learner.start();
-  await cluster.scheduler.run(5_000);
-  deepEqual([...refusals], [undefined]);
 });
 
 Deno.test("pinning again promises no downgrade once the members have run without the pin", async () => {
@@ -224,4 +202,43 @@ Deno.test("a round of restarts without drain, and finalizing, stall no write", a
   }
   await writeDuring(nodeOf(first).upgrade.finalize(first.deadline(5_000)));
   ok(usesNewestProtocol(cluster.members));
+});
+
+/** Restarts a member of a cluster without a pin. */
+async function restartAs(member: SimMember, protocolVersion: number): Promise<void> {
+  Object.assign(member.world, { protocolVersion });
+  member.kill();
+  member.start();
+  await member.world.scheduler.run(5_000);
+}
+
+function versionsOf(members: readonly SimMember[]): number[] {
+  return members.map((member) => nodeOf(member).parts.mark.version);
+}
+
+Deno.test("the version waits for a member that is down, whatever it last offered", async () => {
+  using cluster = await pinnedCluster({ isPinned: false, joining: ["router"] });
+  const [first, second, third, router] = cluster.members;
+  for (const member of [router, first, second]) await restartAs(member, protocolVersionMax);
+  router.kill();
+  await restartAs(third, protocolVersionMax);
+  deepEqual(versionsOf([first, second, third]), [previous, previous, previous]);
+  await restartAs(router, previous);
+  ok(router.isPreviousRelease);
+  deepEqual(new Set(versionsOf(cluster.members)), new Set([previous]));
+  await restartAs(router, protocolVersionMax);
+  ok(usesNewestProtocol(cluster.members));
+});
+
+Deno.test("a pinned node that joins a finalized cluster never offers its pin to a member", async () => {
+  using cluster = await pinnedCluster({ joining: ["learner"] });
+  const [first, , , learner] = cluster.members;
+  equal(await finalize(first), "done");
+  const { peers } = nodeOf(first);
+  const offers = new Set<number>();
+  peers.onPeer({ up: (nodeId) => offers.add(peers.protocolOf(nodeId)) });
+  learner.replaceDisk();
+  learner.start();
+  await cluster.scheduler.run(5_000);
+  deepEqual([...offers], [protocolVersionMax]);
 });

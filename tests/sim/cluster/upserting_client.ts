@@ -3,7 +3,7 @@
  *
  * Each result is verified on its own, so no fault can make the expectation uncertain. A commit also reads the previous
  * value of its key. A failed check reads nothing, so some checks are paired with their complement: exactly one of
- * the two must fail. While a member runs an older protocol, the requests are refused and nothing is verified.
+ * the two must fail.
  *
  * @module
  */

@@ -1,5 +1,4 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { recoverQuorum } from "../../../server/node/lifecycle.ts";
 import type { AdminCommand, MemberRole } from "../../../server/node/mod.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
@@ -200,25 +199,6 @@ Deno.test("voters follow a changed zone label", long, async () => {
   }
   killZone(cluster, "b");
   await expectWrites(cluster, "loss of zone b");
-});
-
-Deno.test("all data nodes vote while a member runs an older release", long, async () => {
-  using cluster = await open("aabc", { protocolVersion: protocolSince.reserves - 1 });
-  const { members } = cluster;
-  const restartAs = async (member: SimMember, protocolVersion: number) => {
-    Object.assign(member.world, { protocolVersion });
-    await restart(cluster, [member]);
-  };
-  for (const member of members) {
-    deepEqual(nonVoters(cluster), []);
-    const { problems } = await send(cluster, "/v1/overview");
-    deepEqual([problems[0].code, problems[0].nodes], ["single_point_of_failure", ["n1", "n2"]]);
-    await restartAs(member, protocolSince.reserves);
-  }
-  equal(nonVoters(cluster).length, 1);
-  await restartAs(members[2], protocolSince.reserves - 1);
-  deepEqual(nonVoters(cluster), []);
-  await expectReady(cluster);
 });
 
 Deno.test("a full restart keeps the voters, also while the reserve stays down", long, async () => {

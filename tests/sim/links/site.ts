@@ -82,7 +82,6 @@ export class Site {
       common: { ...plan, isRoomy: true },
       latencyMs: 0.2,
       shardCount: plan.shardCount,
-      isUpgraded: true,
       archive: archive && { target: () => archive },
       links: (member, clock) => ({
         caller: way.caller(plan.name, member, clock),

@@ -8,23 +8,19 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import { ConsensusError, protocolVersionMax } from "../../../consensus/mod.ts";
+import { protocolVersionMax, protocolVersionMin } from "../../../consensus/mod.ts";
 import { ShardError } from "../../../server/node/mod.ts";
-import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { putStandbyPosition } from "../../../storage/mod.ts";
 import { TestStore } from "../../server/backup/archive_fixture.ts";
 import { mendCluster } from "../cluster/cluster_nemesis.ts";
 import { cut } from "../cluster/faults/fault.ts";
 import { PlainCluster } from "../cluster/plain_cluster.ts";
-import { releasedProtocols, type SimMember } from "../cluster/sim_member.ts";
-import { usesNewestProtocol } from "../cluster/upgrade_operator.ts";
+import type { SimMember } from "../cluster/sim_member.ts";
+import { usesNewestProtocol } from "../cluster/cluster_version.ts";
 import { drawSome } from "../configuration/configuration.ts";
 import { SimClock } from "../time/sim_clock.ts";
 import { SortedStore } from "../week/sorted_store.ts";
 import type { Draws } from "./draws.ts";
-
-/** Earlier releases do not respond to the survey of an upgrade. */
-const reportingProtocolMin = 18;
 
 export async function simulateUpgrade(draws: Draws): Promise<void> {
   const roles = ["data", "data", draws.one("data", "witness")] as const;
@@ -34,10 +30,11 @@ export async function simulateUpgrade(draws: Draws): Promise<void> {
     draws.some("older members", drawSome(draws.random, names, names.length - 1)),
   );
   const pinned = draws.some("pinned members", names);
-  const previous = draws.one(Math.max(...releasedProtocols), draws.one(...releasedProtocols));
   const releaseOf = (name: string) => ({
-    protocolVersion: older.has(name) || pinned.includes(name) ? previous : protocolVersionMax,
-    isPinned: true,
+    protocolVersion: older.has(name) || pinned.includes(name)
+      ? protocolVersionMin
+      : protocolVersionMax,
+    isPinned: !older.has(name),
   });
   const archives = draws.list("archives", (at) => ({
     target: `s3://backup${at}`,
@@ -70,9 +67,8 @@ export async function simulateUpgrade(draws: Draws): Promise<void> {
   }
   const register = async (): Promise<void> => {
     const now = new SimClock(scheduler).wallMicros();
-    const olderProtocol = previous < reportingProtocolMin ? null : previous;
     for (const { store, ...standby } of standbys) {
-      const protocol = older.has(standby.clusterId) ? olderProtocol : protocolVersionMax;
+      const protocol = older.has(standby.clusterId) ? protocolVersionMin : protocolVersionMax;
       await putStandbyPosition(store, {
         ...standby,
         protocol,
@@ -88,7 +84,6 @@ export async function simulateUpgrade(draws: Draws): Promise<void> {
     const olderMembers = members.filter(({ name }) => older.has(name));
     // Once every member runs the new release without a pin, the upgrade is over.
     if (olderMembers.length + pinned.length === 0) break;
-    olderMembers.forEach(actAsOlder);
     const upgraded = members.filter(({ name }) => !older.has(name));
     const coordinator = draws.one(...upgraded);
     await expectBlocked(coordinator, older);
@@ -130,17 +125,6 @@ export async function simulateUpgrade(draws: Draws): Promise<void> {
     ok(scheduler.nowMs < endMs, "The upgrade cannot be finalized");
     await scheduler.run(500);
   }
-}
-
-/** Makes a member respond to surveys as the release of its protocol does. */
-function actAsOlder({ node, protocolVersion: protocol }: SimMember): void {
-  node?.peers.handle(
-    "upgrade_report",
-    () =>
-      protocol < reportingProtocolMin
-        ? Promise.reject(new ConsensusError("refused", "Unknown call"))
-        : Promise.resolve(packBody({ protocol, protocolMax: protocol, commonProtocol: protocol })),
-  );
 }
 
 /** Returns false if the member cannot tell, because it has no leader. */

@@ -8,7 +8,6 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { threadNames } from "../../../sharding/cluster/threaded_cluster.ts";
 import { PowerLossError, Scheduler } from "../../time/scheduler.ts";
@@ -19,6 +18,7 @@ import { isResharded, reshardedCountOf } from "../resharding_operator.ts";
 import { type MemberWorld, SimMember } from "../sim_member.ts";
 import { SimNetwork } from "../sim_network.ts";
 import { type TellLine, Trace } from "../trace.ts";
+import { withoutRounds } from "../without_rounds.ts";
 import { drawConfiguration, drawSubset, type Limits } from "../../configuration/configuration.ts";
 import { aimedFaults, spreadLeaders } from "./aimed_faults.ts";
 import type { DenseKind } from "./dense_kinds.ts";
@@ -60,6 +60,7 @@ export async function simulateDense(
   seed: number,
   { kind, tell }: { readonly kind: DenseKind; readonly tell?: TellLine },
 ): Promise<DenseReport> {
+  using _rounds = seed % 2 === 0 ? withoutRounds() : undefined;
   const over = new AbortController();
   const stage = begin(seed, { kind, tell, over: over.signal });
   const { scheduler, members, notes } = stage;
@@ -114,10 +115,7 @@ function begin(
     latencyMs: 0.2,
     shardCount: configuration.shardCount,
     replicaCount: kind.hasThreads ? 3 : undefined,
-    isUpgraded: true,
     isHeadless: true,
-    // Without rounds, contended transactions wait for locks one by one.
-    protocolVersion: seed % 2 === 0 ? protocolSince.rounds - 1 : undefined,
     note,
     onFatal: ({ name }, error) =>
       notes.wrongs.push(`${name} ends itself: ${error instanceof Error ? error.stack : error}`),

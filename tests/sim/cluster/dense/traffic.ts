@@ -109,14 +109,14 @@ export class Traffic {
     return Math.max(0, ...[...this.#delays].map((delay) => delay(message)));
   }
 
-  #read({ kind, body, version }: FrameItem, { source, target }: Way): Passing {
+  #read({ kind, body }: FrameItem, { source, target }: Way): Passing {
     const reader = new ByteReader(body);
     if (kind === itemKinds.ping || kind === itemKinds.pong) {
       return { source, target, form: "ping", ...noSubject };
     }
     if (kind === itemKinds.raft) {
       const groupId = reader.varint();
-      const { kind: name } = readMessage(reader, version);
+      const { kind: name } = readMessage(reader);
       return { source, target, form: "raft", name, groupId };
     }
     const call = `${reader.u64()} ${reader.varint()}`;

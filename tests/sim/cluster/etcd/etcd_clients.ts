@@ -3,8 +3,7 @@
  * nodes and ask for progress.
  *
  * It runs in rounds, each with its own keys and history. With a short retention, an outage may compact the watch that
- * records a history. That leaves only the rest of one round unchecked. While a member runs an older protocol, the
- * writes are refused.
+ * records a history. That leaves only the rest of one round unchecked.
  *
  * @module
  */

@@ -7,7 +7,6 @@
  *
  * @module
  */
-import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { recoverQuorum } from "../../../../server/node/lifecycle.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { SimClock } from "../../time/sim_clock.ts";
@@ -76,11 +75,6 @@ export async function loseMajority(nemesis: ClusterNemesis): Promise<void> {
   const survivor = best.member;
   nemesis.note(survivor.name, "is what is left");
   await recover(nemesis, survivor, true);
-  const { previousProtocol = Infinity } = survivor.world;
-  if (previousProtocol < protocolSince.reconciliation && best.shards.size > 1) {
-    // The runbook restarts all nodes without `--peer-protocol`, or the repair of the shards would wait for that.
-    Object.assign(survivor.world, { previousProtocol: undefined });
-  }
   survivor.start();
   for (let waitedMs = 0; waitedMs < ledMsMax; waitedMs += 100) {
     if (survivor.node?.cluster.isDataLeader === true) break;

@@ -7,12 +7,9 @@
  *
  * @module
  */
-import { protocolSince } from "../../../../consensus/peers/protocol.ts";
-import { metaGroupId } from "../../../../sharding/cluster/directory/data_folder.ts";
 import { text } from "../cluster_clients.ts";
 import type { SimMember } from "../sim_member.ts";
 import { type ClusterNemesis, cut, isWhole, sleepExactly } from "./fault.ts";
-import { transferGroup } from "./transfers.ts";
 
 /** Enough keys to span several shards. */
 const keyCount = 6;
@@ -26,9 +23,6 @@ export async function strandOracle(stage: ClusterNemesis): Promise<void> {
   const shardCount = members.find(({ node }) => node?.cluster.holdsData)?.node?.cluster.shardMap
     .count;
   if ((shardCount ?? 1) === 1 || !await isWhole(stage)) return;
-  for (let count = 0; count < attemptCountMax && !canEndorse(oracleOf(stage)); count++) {
-    await transferGroup(stage, metaGroupId);
-  }
   const minority = await drawMinority(stage);
   const writers = members.filter((one) => !minority.includes(one) && one.node?.cluster.holdsData);
   const reader = minority.at(-1);
@@ -83,7 +77,7 @@ async function drawMinority(stage: ClusterNemesis): Promise<SimMember[]> {
     (state === "voter" || state === "witness") && isReserve !== true
   );
   const followers = members.filter((member) =>
-    member !== oracle && member.node?.cluster.holdsData && canEndorse(member) &&
+    member !== oracle && member.node?.cluster.holdsData &&
     (voters.length >= 5 || voters.every(({ name }) => name !== member.name))
   );
   return followers.length === 0 ? [oracle] : [oracle, followers[random.below(followers.length)]];
@@ -91,8 +85,4 @@ async function drawMinority(stage: ClusterNemesis): Promise<SimMember[]> {
 
 function oracleOf({ members }: ClusterNemesis): SimMember | undefined {
   return members.find(({ node }) => node?.cluster.isMetaLeader);
-}
-
-function canEndorse(member: SimMember | undefined): boolean {
-  return member !== undefined && member.protocolVersion >= protocolSince.endorsements;
 }

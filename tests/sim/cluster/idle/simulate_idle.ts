@@ -24,7 +24,7 @@ import { drawLeaderLayouts, setLeaderLayout } from "../leader_layouts.ts";
 import { withRarities } from "../rarities.ts";
 import { isResharded } from "../resharding_operator.ts";
 import { idleKind } from "../run_kind.ts";
-import { drawPreviousProtocol, type MemberWorld, SimMember } from "../sim_member.ts";
+import { drawIsMixed, type MemberWorld, SimMember } from "../sim_member.ts";
 import { SimNetwork } from "../sim_network.ts";
 import type { ClusterReport } from "../cluster_report.ts";
 import { type TellLine, Trace } from "../trace.ts";
@@ -145,8 +145,8 @@ function begin(
   const shardCount = random.below(manyShards.oneIn) === 0
     ? manyShards.count
     : configuration.shardCount;
-  const previousProtocol = drawPreviousProtocol(random);
-  trace.note("run", idleKind.name, { ...layout, shardCount, previousProtocol });
+  const isMixed = drawIsMixed(random);
+  trace.note("run", idleKind.name, { ...layout, shardCount, isMixed });
   const network = new SimNetwork(scheduler, random.fork("network"));
   const founders = layout.founders.map((_, index) => ({
     name: `n${index + 1}`,
@@ -155,13 +155,12 @@ function begin(
   const over = running.adopt(new AbortController(), (over) => over.abort());
   const { retentionMs } = configuration;
   const world: MemberWorld = {
-    ...{ scheduler, random, network, founders, shardCount, previousProtocol, over: over.signal },
+    ...{ scheduler, random, network, founders, shardCount, isMixed, over: over.signal },
     addressOf: (name) => `${name}:4513`,
     common: { ...configuration, isRoomy: true, isIdle: true },
     latencyMs: idleKind.latencyMs,
     replicaCount: layout.replicaCount ?? layout.founders.length,
     isHeadless: true,
-    isUpgraded: true,
     note: trace.note,
     onFatal: ({ name }, error) =>
       notes.wrongs.push(`${name} ends: ${error instanceof Error ? error.stack : error}`),

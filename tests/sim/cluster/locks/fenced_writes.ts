@@ -46,9 +46,7 @@ export class FencedWrites {
 
   /** Writes once, after a delay on the writer's clock, and checks the outcome. Never rejects. */
   async write(writer: FencedWriter, delayMs = 0): Promise<void> {
-    const { random, notes, members } = this.#stage;
-    // The first use would keep members from starting with an older protocol again.
-    if (!members()[0].world.isUpgraded || members()[0].world.previousProtocol !== undefined) return;
+    const { random, notes } = this.#stage;
     const { process, fence, key, value } = writer;
     const target = this.#prefix + random.below(targetCount);
     try {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { namingKeyOf, withNames } from "../../../../server/access/token_ids.ts";
 import type { TokenNamingConfig } from "../../../../server/access/token_naming.ts";
-import { protocolVersionMax } from "../../../../server/node/mod.ts";
+import { protocolVersionMax, protocolVersionMin } from "../../../../consensus/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { isolate, LeaseCluster } from "../leases/lease_cluster.ts";
 import { SimMember } from "../sim_member.ts";
@@ -17,7 +17,7 @@ const toB = { secret: "b", previousSecret: "a" };
 async function openPinned(): Promise<LeaseCluster> {
   const cluster = await LeaseCluster.open({
     shardCount: 1,
-    protocolVersion: 16,
+    protocolVersion: protocolVersionMin,
     tokensOf: () => tokens,
     secretsOf: () => ({ secret: "a" }),
   });

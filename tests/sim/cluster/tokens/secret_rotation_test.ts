@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { namingKeyOf, withNames } from "../../../../server/access/token_ids.ts";
-import { protocolVersionMax } from "../../../../server/node/mod.ts";
+import { protocolVersionMax, protocolVersionMin } from "../../../../consensus/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { LeaseCluster } from "../leases/lease_cluster.ts";
 import { SimMember } from "../sim_member.ts";
@@ -13,7 +13,7 @@ interface Step {
 
 const tokens = [{ name: "", token: "the-token-of-the-operator" }];
 const [{ name: id, token }] = withNames(tokens, namingKeyOf("a"));
-const pinned = { protocolVersion: 16 };
+const pinned = { protocolVersion: protocolVersionMin };
 const [toB, toC] = [{ secret: "b", previousSecret: "a" }, { secret: "c", previousSecret: "b" }];
 
 /** Starts a cluster with the secret `a`, and makes one rolling restart per step. The last step finalizes the upgrade. */
@@ -81,7 +81,7 @@ Deno.test(
   "a secret rotation can share its first restart with the upgrade",
   { ignore: !isLongRun },
   async () => {
-    await rotate(16, [toB, { secret: "b" }]);
+    await rotate(protocolVersionMin, [toB, { secret: "b" }]);
   },
 );
 
@@ -89,8 +89,11 @@ Deno.test(
   "the secret can be rotated twice before the upgrade is finalized",
   { ignore: !isLongRun },
   async () => {
-    await rotate(16, [...[toB, { secret: "b" }, toC].map((step) => ({ ...step, ...pinned })), {
-      secret: "c",
-    }]);
+    await rotate(protocolVersionMin, [
+      ...[toB, { secret: "b" }, toC].map((step) => ({ ...step, ...pinned })),
+      {
+        secret: "c",
+      },
+    ]);
   },
 );

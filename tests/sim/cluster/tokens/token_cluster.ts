@@ -71,7 +71,6 @@ export class TokenCluster {
       common: configuration,
       latencyMs: 0.5,
       shardCount: configuration.shardCount,
-      isUpgraded: true,
       tokensOf: (name) => this.rootless.has(name) ? [] : [{ name: "root", token: root }],
       note: new Trace(scheduler, tell).note,
       onFatal: ({ name }, error) => this.#fatal.push(`${name} ends itself: ${error}`),
