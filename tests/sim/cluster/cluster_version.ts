@@ -4,7 +4,7 @@
  * 1. The version in a data directory never falls.
  * 2. It is raised only once every member has consented: it has started with this release and without a pin, or with
  *    a pin while an operator finalizes. A member may return to the previous release while that entry commits, so its
- *    present release proves nothing.
+ *    present release proves nothing. A recovered cluster is exempt, because `recover-quorum` raises the version.
  * 3. Once all members run this release without a pin, every node reaches its protocol.
  *
  * @module
@@ -25,10 +25,13 @@ export class VersionObserver {
   /** By node ID and cluster, the members that have been open before the version was raised. */
   readonly #earlier = new Map<string, SimMember>();
   readonly #raisedClusters = new Set<string>();
+  #hasSeenNode = false;
 
   /** Returns the violations since the last call. */
   look(members: readonly SimMember[]): string[] {
-    const wrongs = members.flatMap((member) => [...this.#fall(member), ...this.#raise(member)]);
+    const wrongs = members.flatMap((
+      member,
+    ) => [...this.#fall(member), ...this.#raise(member, members)]);
     for (const member of members) {
       const { nodeId, clusterId } = member.identity;
       if (member.node === undefined || this.#raisedClusters.has(clusterId)) continue;
@@ -47,14 +50,17 @@ export class VersionObserver {
       : [];
   }
 
-  #raise({ node, name, identity: { clusterId } }: SimMember): string[] {
+  #raise({ node, name, identity: { clusterId } }: SimMember, all: readonly SimMember[]): string[] {
     if (node === undefined || this.#raisedClusters.has(clusterId)) return [];
+    const isFirstLook = !this.#hasSeenNode;
+    this.#hasSeenNode = true;
     if (clusterVersion(node.parts) < protocolVersionMax) return [];
     this.#raisedClusters.add(clusterId);
-    const members = node.cluster.members()
+    const earlier = node.cluster.members()
       .flatMap(({ nodeId }) => this.#earlier.get(`${nodeId} of ${clusterId}`) ?? []);
-    coverageMark("cluster version raised", members.length > 0);
-    return members.filter(({ hasConsented }) => !hasConsented)
+    coverageMark("cluster version raised", earlier.length > 0);
+    const founders = all.filter(({ setting }) => setting.join === undefined);
+    return (isFirstLook ? founders : earlier).filter(({ hasConsented }) => !hasConsented)
       .map((member) => `${name} has raised the cluster version without ${member.name}`);
   }
 }

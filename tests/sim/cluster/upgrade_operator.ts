@@ -5,6 +5,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { clusterVersion } from "../../../sharding/cluster/cluster_version.ts";
 import { coverageMark, type Random } from "../../../storage/env/mod.ts";
 import { usesNewestProtocol } from "./cluster_version.ts";
 import { type ClusterNemesis, sleepExactly } from "./faults/fault.ts";
@@ -34,7 +35,9 @@ export class UpgradeOperator {
     if (!world.isPinned) return;
     await sleepExactly(stage, this.#random.below(Math.ceil(stage.kind.durationMs / 2)));
     for (const { name, node, protocolVersion } of stage.members) {
-      if ((node?.peers.ownProtocol ?? 0) > protocolVersion) stage.wrong(`${name} ignores its pin`);
+      if (node === undefined) continue;
+      const allowed = Math.max(protocolVersion, clusterVersion(node.parts));
+      if (node.peers.ownProtocol > allowed) stage.wrong(`${name} ignores its pin`);
     }
     while (!mended.aborted) {
       await this.#request();
