@@ -20,7 +20,6 @@ import { isDeadQueue, isItemName, isRefusalCount, jobIdToken } from "./queue_ite
 export interface JobRecord {
   readonly id: string;
   readonly reason?: string;
-  /** Releases before 0.5.0 drop it when they move the job. */
   readonly refusalCount?: number;
   /** The tag of the take that has leased the item. It has no characters that JSON escapes. */
   readonly take?: string;

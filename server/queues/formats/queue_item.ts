@@ -52,7 +52,7 @@ export interface ItemTerms {
   readonly pausesMs: readonly number[];
   /** Keys that get the value after the last try. Without any it goes to the queue of dead items. */
   readonly undelivered: readonly string[];
-  /** Overrides `pausesMs`, which then holds as much of it as older releases accept. */
+  /** Overrides `pausesMs`, which then holds as much of it as the limits of that field allow. */
   readonly retry?: RetryPolicy;
   /** Set in the dead-letter queue, where `retry` is only kept for a redrive. */
   readonly isDead?: true;

@@ -1,12 +1,11 @@
-import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { appConfig } from "../../../../server/http/context.ts";
 import { type ClusterAdmin, ShardMap } from "../../../../server/node/mod.ts";
-import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { IndexBuilder } from "../../../../sharding/shard/maintenance/builder.ts";
 import { ArchivedCluster } from "../../backup/archive_fixture.ts";
 import { withRoomForTwoKeys } from "../../../support/sharding/indexed_shard.ts";
 import { placedCluster } from "../../../sharding/router/placed_cluster.ts";
-import { createIndexes, loneNode, putAll } from "../../../support/sharding/indexed_cluster.ts";
+import { loneNode, putAll } from "../../../support/sharding/indexed_cluster.ts";
 import { jsonEntry } from "../../../sharding/shard/query/lanes.ts";
 import { clientOf } from "../../../support/server/cluster_client.ts";
 import { harness, idleNode, problem } from "../../../support/server/harness.ts";
@@ -115,16 +114,6 @@ Deno.test("the same index with another uniqueness is refused, and so is the 65th
   deepEqual([status, body.limit], [400, 64]);
 });
 
-Deno.test("no index is declared while a member runs an older version", async () => {
-  await using cluster = ArchivedCluster.closed(["a", "b", "c"]);
-  await Promise.all([
-    cluster.start([["c", undefined]], { protocolVersion: 10, isArchiving: false }),
-    cluster.start([["a", undefined], ["b", undefined]], { isArchiving: false }),
-  ]);
-  await cluster.put("k", "1");
-  equal((await clientOf(cluster)("PUT", `${path}?prefix=&fields=a`)).body.code, "upgrading");
-});
-
 Deno.test("the default timeout of a declaration or rebalance grows with the number of shards", async () => {
   const h = harness();
   const secondsLeft: number[] = [];
@@ -204,19 +193,4 @@ Deno.test("a deletion with a limit takes as many keys as the indexes allow, and 
   deepEqual([body.deleted, body.more], [2, true]);
   deepEqual((await send("DELETE", "/v1/kv?prefix=c/&limit=9", init)).body, body);
   equal((await send("GET", "/v1/kv?prefix=c/&count_only")).body.count, 3);
-});
-
-Deno.test("a node with an older version cannot join once an index was declared", async () => {
-  await using cluster = await ArchivedCluster.open(["a", "b", "c"]);
-  const { node: { peers }, scheduler, soon } = cluster.member();
-  const ask = (name: string, protocolVersion: number) => {
-    const who = { name, role: "router", zone: "", peerAddress: name, apiUrl: "", protocolVersion };
-    const question = packBody({ ...who, nonce: name.repeat(32) });
-    return scheduler.until(peers.ask("b", "join", question, soon));
-  };
-  await ask("d", 10);
-  await createIndexes(cluster, "c/", "n");
-  await cluster.run(500);
-  await rejects(ask("e", 10), { code: "refused", message: /upgrade it first/ });
-  await ask("e", 11);
 });

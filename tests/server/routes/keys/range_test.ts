@@ -403,19 +403,3 @@ Deno.test("a repeated delete with a limit takes no further keys of other shards"
     }
   }
 });
-
-Deno.test("a delete with a limit goes to the shard of its keys while a member is older", async () => {
-  await using cluster = await unplacedCluster();
-  await cluster.start([["c", cluster.kill("c")]], { isArchiving: false, protocolVersion: 9 });
-  await cluster.run(3_000);
-  const send = clientOf(cluster);
-  for (const shard of [0, 1]) {
-    const start = `{${keysIn(cluster, shard)[0]}}`;
-    for (const key of [`${start}1`, "~1"]) await cluster.put(key, "1");
-    const headers = { "idempotency-key": `once ${shard}` };
-    equal((await send("DELETE", `/v1/kv?start=${start}&limit=1`, { headers })).body.deleted, 1);
-  }
-  for (const { node } of cluster.members.values()) {
-    equal(node.statistics().shards.transactions?.committedCount, 0);
-  }
-});
