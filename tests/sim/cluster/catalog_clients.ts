@@ -263,8 +263,14 @@ export class CatalogClients {
     const hasFailed = (await this.#catalog(member))?.indexes.some(({ clash }) => clash);
     // Legacy indexes are upgraded while the faults continue.
     const declaration = this.#one<Declaration>([
-      { action: "create_index", prefix: rowPrefix, fields, isUnique: false, isExact: false },
-      { action: "create_index", prefix: rowPrefix, fields, isUnique: false, hasArrayPaths: false },
+      {
+        action: "create_index",
+        prefix: rowPrefix,
+        fields,
+        isUnique: false,
+        legacyRules: "doubles",
+      },
+      { action: "create_index", prefix: rowPrefix, fields, isUnique: false, legacyRules: "names" },
       { action: "create_index", prefix: rowPrefix, fields, isUnique: false },
       { action: "create_index", prefix: rowPrefix, fields, isUnique: false },
       { action: "drop_index", prefix: rowPrefix, fields },
@@ -274,8 +280,7 @@ export class CatalogClients {
         action: "create_index",
         ...unique,
         isUnique: true,
-        isExact: unique.fields !== "name",
-        hasArrayPaths: false,
+        legacyRules: unique.fields === "name" ? "doubles" : "names",
       },
       { action: hasFailed ? "drop_index" : "create_index", ...unique, isUnique: true },
     ]);
