@@ -47,8 +47,8 @@ export const legacyCommandBugs: readonly PlantedBug[] = [
   {
     name: "replay: an old index becomes exact",
     file: "sharding/shard/model/declarations.ts",
-    find: "...!isExact && { isExact },",
-    replace: "",
+    find: "const isExact = (code & exactIndexFlag) !== 0;",
+    replace: "const isExact = true;",
     tests,
   },
 ];
