@@ -9,7 +9,8 @@ import { smallBodyBytes } from "../admission/controller.ts";
 import type { AppContext } from "../http/context.ts";
 import type { Exchange, MainExchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
-import { DirectResponse, type HeaderList } from "../wire/direct_request.ts";
+import type { HeaderList } from "../wire/direct_headers.ts";
+import { responseTo } from "../wire/direct_request.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import { timeoutMsMax } from "../wire/limits.ts";
 import { electionWaitMs } from "../node/defaults.ts";
@@ -63,6 +64,7 @@ const msByUnit: Readonly<Record<string, number>> = {
   u: 1e-3,
   n: 1e-6,
 };
+const emptyFrameHead = new Uint8Array(frameHeadSizeBytes);
 const jsonType = "application/json";
 const noUser: Status = [Grpc.invalidArgument, "etcdserver: user name is empty"];
 
@@ -70,7 +72,7 @@ const noUser: Status = [Grpc.invalidArgument, "etcdserver: user name is empty"];
 export class HeaderSource {
   readonly #context: AppContext;
   #clusterId: bigint | undefined;
-  #encoded: Uint8Array | undefined;
+  #encoded: { readonly revision: number; readonly bytes: Uint8Array } | undefined;
   /** etcd's revisions start at 1. */
   #revision = 1;
 
@@ -92,10 +94,15 @@ export class HeaderSource {
     };
   }
 
-  /** Returns the protobuf of a header, except for the revision, which the caller appends. */
+  /** Returns a response that has only a header, in protobuf. The watches of a commit share the bytes. */
   encodedFor(revision: number): Uint8Array {
-    this.#revision = Math.max(this.#revision, revision);
-    return this.#encoded ??= encodeMessage("ResponseHeader", this.of(0));
+    if (this.#encoded?.revision !== revision) {
+      this.#encoded = {
+        revision,
+        bytes: encodeMessage("HeaderResponse", { header: this.of(revision) }),
+      };
+    }
+    return this.#encoded.bytes;
   }
 }
 
@@ -117,14 +124,14 @@ export class Call {
     this.exchange = exchange;
     this.headers = headers;
     this.isJson = isGatewayPath(exchange.path);
-    const [, digits, unit] = /^(\d{1,8})([HMSmun])$/.exec(exchange.header("grpc-timeout") ?? "") ??
-      [];
+    const timeout = exchange.header("grpc-timeout");
+    const parts = timeout === null ? null : /^(\d{1,8})([HMSmun])$/.exec(timeout);
     const callMs = electionWaitMs(exchange.context.config, callMsDefault);
-    const givenMs = digits === undefined ? callMs : Number(digits) * msByUnit[unit];
+    const givenMs = parts === null ? callMs : Number(parts[1]) * msByUnit[parts[2]];
     const limitMs = exchange.isRead ? timeoutMsMax : callMs;
     exchange.deadlineMs = exchange.startedAtMs + Math.min(givenMs, limitMs);
-    this.clientDeadlineMs = digits === undefined ? Infinity : exchange.startedAtMs + givenMs;
-    exchange.hasDefaultTimeout = digits === undefined;
+    this.clientDeadlineMs = parts === null ? Infinity : exchange.startedAtMs + givenMs;
+    exchange.hasDefaultTimeout = parts === null;
     exchange.resources.isPostedRead = exchange.isRead;
   }
 
@@ -188,7 +195,7 @@ export class Call {
 
   /** Returns a response with one message. */
   answer(name: MessageName, fields: object): Response {
-    const body = this.isJson ? messageJson(name, fields) : framed([encodeMessage(name, fields)]);
+    const body = this.isJson ? messageJson(name, fields) : framedMessage(name, fields);
     return this.exchange.answer(200, this.contentType, body);
   }
 }
@@ -202,17 +209,21 @@ export function frameSizeOf(bytes: Uint8Array): number | undefined {
   return frameHeadSizeBytes + bytes[1] * 2 ** 24 + (bytes[2] << 16 | bytes[3] << 8 | bytes[4]);
 }
 
+/** Returns the gRPC frame of a message. */
+export function framedMessage(name: MessageName, fields: object): Uint8Array<ArrayBuffer> {
+  return withLength(encodeMessage(name, fields, emptyFrameHead));
+}
+
 /** Returns the gRPC frame of a message in parts. */
 export function framed(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   const sizeBytes = parts.reduce((sum, part) => sum + part.length, 0);
   const frame = new Uint8Array(frameHeadSizeBytes + sizeBytes);
-  for (let at = 1; at < frameHeadSizeBytes; at++) frame[at] = sizeBytes >>> 8 * (4 - at);
   let at = frameHeadSizeBytes;
   for (const part of parts) {
     frame.set(part, at);
     at += part.length;
   }
-  return frame;
+  return withLength(frame);
 }
 
 /** Returns the `Authorization` that a request's token stands for. etcd's clients send it without a scheme. */
@@ -264,9 +275,9 @@ export function statusFields([code, text]: Status, detail: string): HeaderList {
 }
 
 /** Converts a response of `answerProblem` to the form of the protocol. Returns any other unchanged. */
-export function toWireError(response: Response, path: string): Response {
+export function toWireError(response: Response, request: Request, path: string): Response {
   if (response.status === 200) return response;
-  const headers = new Headers(response.headers);
+  const headers = new Headers([...response.headers]);
   const code = Number(headers.get("grpc-status") ?? NaN);
   if (Number.isNaN(code)) return response;
   if (!isGatewayPath(path)) {
@@ -277,15 +288,21 @@ export function toWireError(response: Response, path: string): Response {
   headers.delete("grpc-status");
   headers.delete("grpc-message");
   headers.set("content-type", "application/json");
-  return new DirectResponse(JSON.stringify({ error: message, code, message }), {
-    status: gatewayStatusOf(code),
-    headers,
-  });
+  const body = JSON.stringify({ error: message, code, message });
+  const converted = responseTo(request, body, gatewayStatusOf(code));
+  for (const [name, value] of headers) converted.headers.set(name, value);
+  return converted;
 }
 
 /** The path of a gRPC method is `/package.Service/Method`. */
 export function isGatewayPath(path: string): boolean {
   return !path.startsWith("/etcdserverpb.") && !/^\/\w+\.[\w.]+\/\w+$/.test(path);
+}
+
+function withLength(frame: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> {
+  const sizeBytes = frame.length - frameHeadSizeBytes;
+  for (let at = 1; at < frameHeadSizeBytes; at++) frame[at] = sizeBytes >>> 8 * (4 - at);
+  return frame;
 }
 
 function percentEncoded(text: string): string {

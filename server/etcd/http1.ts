@@ -220,7 +220,7 @@ function headOf(
 ): RequestHead {
   const headers: Field[] = [];
   for (let at = 0; at < rawHeaders.length; at += 2) {
-    headers.push([rawHeaders[at], rawHeaders[at + 1]]);
+    headers.push([rawHeaders[at].toLowerCase(), rawHeaders[at + 1]]);
   }
   // The host of an absolute target overrides the header.
   const [, authority = host, path] = /^(?:\w+:\/\/([^/]*))?\/?(.*)/s.exec(url) ?? [];

@@ -1,5 +1,5 @@
 /**
- * The KV service. Range and Put are transactions of one operation.
+ * The KV service. A Put is a transaction of one operation.
  *
  * @module
  */
@@ -7,8 +7,10 @@ import { traits } from "../middleware/route_traits.ts";
 import { compactionField } from "../node/mod.ts";
 import { runCommand } from "../routes/keys/commands.ts";
 import { transactionSizeBytesMax } from "../wire/limits.ts";
+import { andThen, type MaybePromise } from "./and_then.ts";
 import { type Call, type Method, smallRequestSizeBytesMax } from "./call.ts";
 import { etcdError, noLeaderError } from "./errors.ts";
+import { readRangeAt } from "./range.ts";
 import type {
   DeleteRangeRequest,
   KeySpan,
@@ -20,17 +22,18 @@ import type {
 import { RequestStore } from "./request_store.ts";
 import { checkRole } from "../wire/roles.ts";
 import { isSerializable } from "./serializable.ts";
-import { putOneKey, readOneKey } from "./single_key.ts";
 import {
   compactedRevision,
   compactionKey,
   currentRevision,
   isOneKey,
+  keySnapshotNow,
+  Snapshot,
   type Span,
   spanOf,
 } from "./snapshot.ts";
 import { deleteRange, readTxn, runTxn, type TxnResponse } from "./txn.ts";
-import { validateTxn } from "./validation.ts";
+import { validateRange, validateTxn } from "./validation.ts";
 
 /** A value just above the limit gets etcd's error for that, rather than gRPC's for a large message. */
 const requestSlackBytes = 524_288;
@@ -46,12 +49,11 @@ export const kvMethods: readonly Method[] = [{
   traits: reading,
   workload: "kvRead",
   handle: (call) =>
-    whenRead(
+    andThen(
       call.read<RangeRequest>("RangeRequest", smallRequestSizeBytesMax, ({ serializable }) => {
         call.exchange.resources.needsNoLeader = serializable === true;
       }),
-      (requestRange) =>
-        readOneKey(call, requestRange, runAlone) ?? runAlone(call, { requestRange }),
+      (request) => answerRange(call, request),
     ),
 }, {
   name: "KV/Put",
@@ -59,9 +61,9 @@ export const kvMethods: readonly Method[] = [{
   traits: writing,
   workload: "write",
   handle: (call) =>
-    whenRead(
+    andThen(
       call.read<PutRequest>("PutRequest", putSizeBytesMax(call)),
-      (requestPut) => putOneKey(call, requestPut) ?? runAlone(call, { requestPut }),
+      (request) => answerPut(call, request),
     ),
 }, {
   name: "KV/DeleteRange",
@@ -127,14 +129,6 @@ export const kvMethods: readonly Method[] = [{
   },
 }];
 
-/** Continues at once if the message has arrived with its headers. */
-function whenRead<Message>(
-  message: Message | Promise<Message>,
-  handle: (message: Message) => Response | Promise<Response>,
-): Response | Promise<Response> {
-  return message instanceof Promise ? message.then(handle) : handle(message);
-}
-
 /** Selects the admission queue of a transaction. The memory plan bounds how many of those with ranges run at once. */
 function classify({ exchange: { resources } }: Call, txn: TxnRequest): void {
   resources.needsNoLeader = isSerializable(txn);
@@ -150,14 +144,41 @@ function hasRanges({ compare, success, failure }: TxnRequest): boolean {
     );
 }
 
-/** Answers a Range or a Put. */
-async function runAlone(call: Call, operation: RequestOp): Promise<Response> {
-  const store = new RequestStore(call.exchange);
-  const name = operation.requestRange === undefined ? "PutResponse" : "RangeResponse";
-  return await store.answer(call, name, async () => {
-    const [{ responseRange, responsePut }] = (await run(call, txnOf(operation), store)).responses;
-    return responseRange ?? responsePut ?? {};
+function answerRange(call: Call, request: RangeRequest): MaybePromise<Response> {
+  const { exchange, headers } = call;
+  const read = subjectOf(request);
+  exchange.touched = [read];
+  validateRange(request, exchange.caller.rights);
+  if (request.serializable) exchange.stalenessMsMax = Infinity;
+  else checkRole(exchange, "etcdCall");
+  const store = new RequestStore(exchange);
+  const key = typeof read === "string" && request.revision === 0n ? read : undefined;
+  const respond = (snapshot: Snapshot): MaybePromise<object> =>
+    snapshot.disposeAfter(() =>
+      andThen(readRangeAt(request, snapshot), ({ encoded, kvs, more, count }) => {
+        exchange.sawVersion(snapshot.version, read);
+        return { header: headers.of(snapshot.version), encoded, kvs, more, count };
+      })
+    );
+  return store.answer(call, "RangeResponse", () => {
+    const snapshot = (key === undefined ? undefined : keySnapshotNow(store, key)) ??
+      (request.serializable
+        ? store.shared.serializable.snapshot(txnOf({ requestRange: request }), store)
+        : andThen(currentRevision(store), (revision) => new Snapshot(store, revision)));
+    return andThen(snapshot, respond);
   });
+}
+
+function answerPut(call: Call, requestPut: PutRequest): MaybePromise<Response> {
+  const store = new RequestStore(call.exchange);
+  return store.answer(
+    call,
+    "PutResponse",
+    () =>
+      run(call, txnOf({ requestPut }), store).then(({ responses }) =>
+        responses[0].responsePut ?? {}
+      ),
+  );
 }
 
 async function run(
@@ -185,13 +206,23 @@ async function run(
 }
 
 /** Returns the keys and ranges that a transaction may read, for the audit log. */
-function readsOf({ compare, success, failure }: TxnRequest): (string | Span)[] {
-  const operations = [...success, ...failure];
-  const spans = [...compare, ...operations.flatMap(({ requestRange }) => requestRange ?? [])];
-  return [
-    ...spans.map(spanOf).map((span) => isOneKey(span) ? span.start : span),
-    ...operations.flatMap(({ requestTxn }) => requestTxn === undefined ? [] : readsOf(requestTxn)),
-  ];
+function readsOf(
+  { compare, success, failure }: TxnRequest,
+  reads: (string | Span)[] = [],
+): (string | Span)[] {
+  for (const one of compare) reads.push(subjectOf(one));
+  for (const branch of [success, failure]) {
+    for (const { requestRange, requestTxn } of branch) {
+      if (requestRange !== undefined) reads.push(subjectOf(requestRange));
+      if (requestTxn !== undefined) readsOf(requestTxn, reads);
+    }
+  }
+  return reads;
+}
+
+function subjectOf(request: KeySpan): string | Span {
+  const span = spanOf(request);
+  return isOneKey(span) ? span.start : span;
 }
 
 function txnOf(operation: RequestOp): TxnRequest {

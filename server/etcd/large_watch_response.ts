@@ -18,9 +18,9 @@ import { encodeMessage } from "./messages.ts";
 import type { LargeMessage } from "./stream.ts";
 import {
   encodeEvents,
-  encodeResponse,
   eventJson,
   jsonEnd,
+  jsonResponse,
   jsonStart,
   sizeOf,
 } from "./watch_events.ts";
@@ -130,9 +130,12 @@ export class LargeWatchResponse implements LargeMessage {
 
   #fragments(): AsyncGenerator<Uint8Array, void> {
     const { fields, isJson } = this.#options;
-    return this.#encoded((events, isLast) =>
-      encodeResponse({ ...fields, fragment: !isLast }, events, isJson)
-    );
+    return this.#encoded((events, isLast) => {
+      const own = { ...fields, fragment: !isLast };
+      return isJson
+        ? jsonResponse(own, events)
+        : framed([encodeMessage("WatchResponse", own), encodeEvents(events)]);
+    });
   }
 
   /** Completes the events, and yields them piece by piece. */

@@ -1,26 +1,21 @@
 /**
  * The messages of etcd's v3 API, in protobuf and in the gateway's JSON.
  *
- * The descriptors are built from a table of field numbers, so no generated code is needed. A `oneof` is declared as
- * separate fields, which has the same encoding.
- *
  * Source: `rpc.proto`, `kv.proto`, `v3lock.proto` and `v3election.proto` of etcd 3.6, and gRPC's `health.proto`.
  *
  * @module
  */
 import {
   create,
-  createFileRegistry,
   type DescMessage,
+  type FileRegistry,
   fromBinary,
   fromJson,
   type JsonValue,
-  ScalarType,
-  toBinary,
   toJsonString,
 } from "npm:@bufbuild/protobuf@2.17.0";
-import { FileDescriptorProtoSchema } from "npm:@bufbuild/protobuf@2.17.0/wkt";
-import { invariant } from "../../storage/env/mod.ts";
+import { type Encoder, encoderOf } from "../wire/protobuf_encoder.ts";
+import { jsonNameOf, registryOf, schemaIn } from "../wire/protobuf_schema.ts";
 
 /** The values of each enumeration, numbered from 0. */
 const enumerations = {
@@ -122,28 +117,12 @@ const integerFields: ReadonlySet<string> = new Set(
 /** A valid integer has at most 20 characters. Converting millions of digits would block the thread for seconds. */
 const integerLengthMax = 64;
 
-// Values of `FieldDescriptorProto.Type` and `.Label`.
-const typeMessage = 11;
-const typeEnum = 14;
-const labelOptional = 1;
-const labelRepeated = 3;
-
 /** The descriptors of all messages and enumerations. */
-export const registry = createFileRegistry(
-  create(FileDescriptorProtoSchema, {
-    name: "etcd.proto",
-    syntax: "proto3",
-    enumType: Object.entries(enumerations).map(([name, values]) => ({
-      name,
-      value: values.split(" ").map((name, number) => ({ name, number })),
-    })),
-    messageType: Object.entries(messages).map(([name, fields]) => ({
-      name,
-      field: describeFields(fields),
-    })),
-  }),
-  () => undefined,
-);
+export const registry: FileRegistry = registryOf(messages, enumerations);
+
+const encoders = Object.fromEntries(
+  Object.keys(messages).map((name) => [name, encoderOf(schemaIn(registry, name))]),
+) as Readonly<Record<MessageName, Encoder>>;
 
 /** Decodes a message. Its bytes are views, and its 64-bit numbers are bigints. @throws if it is malformed. */
 export function decodeMessage<Message>(
@@ -159,9 +138,12 @@ export function decodeMessage<Message>(
 }
 
 /** Encodes a message. Fields may be left out. Two encodings in a row decode as one message with the fields of both. */
-export function encodeMessage(name: MessageName, fields: object): Uint8Array<ArrayBuffer> {
-  const schema = schemaOf(name);
-  return toBinary(schema, create(schema, { ...fields })) as Uint8Array<ArrayBuffer>;
+export function encodeMessage(
+  name: MessageName,
+  fields: object,
+  prefix?: Uint8Array,
+): Uint8Array<ArrayBuffer> {
+  return encoders[name](fields, prefix);
 }
 
 /** Returns a message as the gateway's JSON. */
@@ -172,9 +154,7 @@ export function messageJson(name: MessageName, fields: object): string {
 
 /** Returns the descriptor of a message. */
 export function schemaOf(name: MessageName): DescMessage {
-  const schema = registry.getMessage(name);
-  invariant(schema !== undefined, "Every message has a descriptor");
-  return schema;
+  return schemaIn(registry, name);
 }
 
 /** Keeps large integers exact. Rejects overlong ones, and the misspelled enumeration values that the library would skip. */
@@ -190,33 +170,4 @@ function revive(name: string, value: unknown, context?: { readonly source?: stri
     throw new SyntaxError(`${name} must be one of ${known.join(", ")}`);
   }
   return value;
-}
-
-function jsonNameOf(name: string): string {
-  return name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
-}
-
-function describeFields(fields: string): {
-  name: string;
-  jsonName: string;
-  number: number;
-  label: number;
-  type: number;
-  typeName?: string;
-}[] {
-  let number = 0;
-  return fields.split(", ").filter((field) => field !== "").map((field) => {
-    const [name, declared, given] = field.split(" ");
-    const typeName = declared.replace("[]", "");
-    const scalar: number | undefined = ScalarType[typeName.toUpperCase() as "BYTES"];
-    number = given === undefined ? number + 1 : Number(given);
-    return {
-      name,
-      jsonName: jsonNameOf(name),
-      number,
-      label: declared === typeName ? labelOptional : labelRepeated,
-      type: scalar ?? (typeName in enumerations ? typeEnum : typeMessage),
-      ...scalar === undefined && { typeName: `.${typeName}` },
-    };
-  });
 }

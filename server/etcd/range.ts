@@ -5,13 +5,16 @@
  */
 import { Buffer } from "node:buffer";
 import { contains, writeCountersOf } from "../node/mod.ts";
+import { andThen, type MaybePromise } from "./and_then.ts";
 import { type KeyValue, type RangeRequest, sortFields, SortOrder } from "./requests.ts";
 import {
+  checkRevision,
   type Entry,
+  isOneKey,
   keyValueOf,
   pageCountMax,
   pageSizeBytesMax,
-  type Snapshot,
+  Snapshot,
   type Span,
   spanOf,
 } from "./snapshot.ts";
@@ -38,75 +41,22 @@ const keyOverheadBytes = 208;
 const encodedCountMin = 128;
 const noBytes = new Uint8Array(0);
 
+/** Returns the result of a request at the revision that it names, or else at the `current` one. @throws {RequestError} */
+export function readRangeAt(request: RangeRequest, current: Snapshot): MaybePromise<RangeResult> {
+  if (request.revision <= 0n) return readRange(request, current);
+  return checkRevision(request.revision, current).then(async () => {
+    using past = new Snapshot(current.store, Number(request.revision));
+    return await readRange(request, past);
+  });
+}
+
 /** Returns the result of a request at a snapshot, whatever revision the request names. */
-export async function readRange(
+export function readRange(
   request: RangeRequest,
   snapshot: Snapshot,
   overlay?: Overlay,
-): Promise<RangeResult> {
-  const span = spanOf(request);
-  const isOverlaid = overlay?.keys().some((key) => contains(span, key)) === true;
-  if (request.countOnly && !isOverlaid) {
-    return { kvs: [], more: false, count: BigInt(await snapshot.count(span)) };
-  }
-  let limit = request.limit > 0n ? Number(request.limit) : Infinity;
-  const field = sortFields[request.sortTarget];
-  const reverse = request.sortOrder === SortOrder.descend;
-  const isInOrder = field === "key" && !isOverlaid;
-  const isPaged = isInOrder && limit < Infinity;
-  const keysOnly = request.countOnly || (request.keysOnly && field !== "value");
-  const options = isInOrder ? { keysOnly, reverse, wanted: limit + 1 } : { keysOnly };
-  let kvs: KeyValue[] = [];
-  let count = 0;
-  const encoded: Uint8Array[] = [];
-  const take = (entries: readonly Entry[]): void => {
-    count += entries.length;
-    if (request.countOnly) return;
-    let keptBytes = 0;
-    const freeBytes = isPaged ? snapshot.store.freeBytes ?? Infinity : Infinity;
-    for (const entry of entries) {
-      if (!matches(request, entry)) continue;
-      const sizeBytes = sizeOf([entry]);
-      // A page ends where the result would become too large.
-      if (keptBytes + sizeBytes > freeBytes && kvs.length > 0) limit = Math.min(limit, kvs.length);
-      kvs.push(keyValueOf(entry.key, detached(entry)));
-      // This entry only shows that there are more.
-      if (isInOrder && kvs.length > limit) break;
-      keptBytes += sizeBytes;
-    }
-    snapshot.store.keep(keptBytes);
-  };
-  const sign = reverse ? -1 : 1;
-  const sort = (): KeyValue[] =>
-    kvs.sort((a, b) => sign * order(a[field], b[field]) || order(a.key, b.key));
-  for await (const page of snapshot.pages(span, options)) {
-    take(isOverlaid ? page.filter(({ key }) => overlay?.has(key) !== true) : page);
-    if (!isInOrder && kvs.length > 2 * limit) {
-      const dropped = sort().splice(limit + 1);
-      snapshot.store.keep(-sizeOfShown(dropped));
-    }
-    const { store } = snapshot;
-    if (isInOrder && store.encode && kvs.length <= limit && isWorthEncoding(kvs)) {
-      const done = kvs.slice(0, -1);
-      const bytes = store.encode(done);
-      const addedBytes = bytes.length - sizeOfShown(done);
-      // JSON enlarges the values, which must not fail a page that is nearly full.
-      if (isPaged && addedBytes > (store.freeBytes ?? Infinity)) continue;
-      kvs.splice(0, done.length);
-      encoded.push(bytes);
-      store.keep(addedBytes);
-      limit -= done.length;
-    }
-    if (!isInOrder || kvs.length <= limit) continue;
-    count = await snapshot.count(span);
-    break;
-  }
-  if (isOverlaid && overlay !== undefined) take(writtenIn(span, overlay));
-  if (!isInOrder) sort();
-  const more = kvs.length > limit;
-  if (more) kvs.length = limit;
-  if (request.keysOnly) kvs = kvs.map((kv) => ({ ...kv, value: noBytes }));
-  return { encoded, kvs, more, count: BigInt(count) };
+): MaybePromise<RangeResult> {
+  return new RangeReader(request, snapshot, overlay).read();
 }
 
 /** Returns all entries of a span. */
@@ -117,6 +67,122 @@ export async function readAll(span: Span, snapshot: Snapshot, keysOnly: boolean)
     entries.push(...page.map(detached));
   }
   return entries;
+}
+
+/** Collects the result of one request. */
+class RangeReader {
+  readonly #request: RangeRequest;
+  readonly #snapshot: Snapshot;
+  readonly #span: Span;
+  readonly #isOneKey: boolean;
+  /** Set only if it has keys of the span. */
+  readonly #overlay: Overlay | undefined;
+  /** True if the entries arrive in the order of the result. */
+  readonly #isInOrder: boolean;
+  readonly #isPaged: boolean;
+  readonly #encoded: Uint8Array[] = [];
+  readonly #kvs: KeyValue[] = [];
+  /** Applies to the entries that are not encoded yet. */
+  #limit: number;
+  #count = 0;
+
+  constructor(request: RangeRequest, snapshot: Snapshot, overlay: Overlay | undefined) {
+    this.#request = request;
+    this.#snapshot = snapshot;
+    const span = this.#span = spanOf(request);
+    this.#isOneKey = isOneKey(span);
+    this.#overlay = overlay?.keys().some((key) => contains(span, key)) ? overlay : undefined;
+    this.#limit = request.limit > 0n ? Number(request.limit) : Infinity;
+    this.#isInOrder = sortFields[request.sortTarget] === "key" && this.#overlay === undefined;
+    this.#isPaged = this.#isInOrder && this.#limit < Infinity;
+  }
+
+  read(): MaybePromise<RangeResult> {
+    if (!this.#isOneKey) return this.#scan().then(() => this.#result());
+    return andThen(this.#snapshot.get(this.#span.start), (entry) => {
+      if (entry !== undefined) this.#takeStored([entry]);
+      return this.#result();
+    });
+  }
+
+  async #scan(): Promise<void> {
+    const [request, snapshot, span, kvs] = [this.#request, this.#snapshot, this.#span, this.#kvs];
+    if (request.countOnly && this.#overlay === undefined) {
+      this.#count = await snapshot.count(span);
+      return;
+    }
+    const keysOnly = request.countOnly ||
+      (request.keysOnly && sortFields[request.sortTarget] !== "value");
+    const reverse = request.sortOrder === SortOrder.descend;
+    const options = this.#isInOrder ? { keysOnly, reverse, wanted: this.#limit + 1 } : { keysOnly };
+    for await (const page of snapshot.pages(span, options)) {
+      this.#takeStored(page);
+      if (!this.#isInOrder) {
+        if (kvs.length <= 2 * this.#limit) continue;
+        snapshot.store.keep(-sizeOfShown(this.#sort().splice(this.#limit + 1)));
+      } else if (kvs.length > this.#limit) {
+        this.#count = await snapshot.count(span);
+        return;
+      } else if (isWorthEncoding(kvs)) this.#encodeAhead();
+    }
+  }
+
+  #takeStored(entries: readonly Entry[]): void {
+    const overlay = this.#overlay;
+    this.#take(overlay === undefined ? entries : entries.filter(({ key }) => !overlay.has(key)));
+  }
+
+  #take(entries: readonly Entry[]): void {
+    this.#count += entries.length;
+    if (this.#request.countOnly) return;
+    const { store } = this.#snapshot;
+    const kvs = this.#kvs;
+    const freeBytes = this.#isPaged ? store.freeBytes ?? Infinity : Infinity;
+    let keptBytes = 0;
+    for (const entry of entries) {
+      if (!matches(this.#request, entry)) continue;
+      const sizeBytes = entryOverheadBytes + entry.key.length + entry.bytes.length;
+      // A page ends where the result would become too large.
+      if (keptBytes + sizeBytes > freeBytes && kvs.length > 0) {
+        this.#limit = Math.min(this.#limit, kvs.length);
+      }
+      kvs.push(keyValueOf(entry.key, this.#isOneKey ? entry : detached(entry)));
+      // This entry only shows that there are more.
+      if (this.#isInOrder && kvs.length > this.#limit) break;
+      keptBytes += sizeBytes;
+    }
+    store.keep(keptBytes);
+  }
+
+  /** Encodes all entries so far, except for the last. */
+  #encodeAhead(): void {
+    const { store } = this.#snapshot;
+    if (store.encode === undefined) return;
+    const done = this.#kvs.slice(0, -1);
+    const bytes = store.encode(done);
+    const addedBytes = bytes.length - sizeOfShown(done);
+    // JSON enlarges the values, which must not fail a page that is nearly full.
+    if (this.#isPaged && addedBytes > (store.freeBytes ?? Infinity)) return;
+    this.#kvs.splice(0, done.length);
+    this.#encoded.push(bytes);
+    store.keep(addedBytes);
+    this.#limit -= done.length;
+  }
+
+  #sort(): KeyValue[] {
+    const field = sortFields[this.#request.sortTarget];
+    const sign = this.#request.sortOrder === SortOrder.descend ? -1 : 1;
+    return this.#kvs.sort((a, b) => sign * order(a[field], b[field]) || order(a.key, b.key));
+  }
+
+  #result(): RangeResult {
+    if (this.#overlay !== undefined) this.#take(writtenIn(this.#span, this.#overlay));
+    let kvs = this.#isInOrder ? this.#kvs : this.#sort();
+    const more = kvs.length > this.#limit;
+    if (more) kvs.length = this.#limit;
+    if (this.#request.keysOnly) kvs = kvs.map((kv) => ({ ...kv, value: noBytes }));
+    return { encoded: this.#encoded, kvs, more, count: BigInt(this.#count) };
+  }
 }
 
 /** Compares two numbers, or two byte strings. */

@@ -11,7 +11,9 @@ import { submit } from "../access/gate.ts";
 import { expansions } from "../config/memory_plan.ts";
 import type { AppContext } from "../http/context.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
+import { ShortageError } from "../middleware/request_memory.ts";
 import { RequestError } from "../wire/errors.ts";
+import { andThen, type MaybePromise } from "./and_then.ts";
 import type { Call } from "./call.ts";
 import { encodeEntries, encodeInSteps, type ResponseName } from "./large_response.ts";
 import { SerializableReads } from "./serializable.ts";
@@ -28,7 +30,7 @@ export interface SharedState {
 }
 
 /** A smaller result needs no reservation. Its connection counts it once it is encoded. */
-export const smallResultBytesMax = 65_536;
+const smallResultBytesMax = 65_536;
 /** The entries of a larger result might not fit into the JavaScript heap. */
 const resultSizeBytesMax = 536_870_912;
 /** Lets the largest value be read with its key. */
@@ -83,6 +85,10 @@ export class RequestStore implements Store {
 
   get usage(): Store["usage"] {
     return this.#exchange.usage;
+  }
+
+  get hasOneShard(): boolean {
+    return this.#exchange.context.cluster.shardMap.count === 1;
   }
 
   async submit(command: Parameters<Store["submit"]>[0]): ReturnType<Store["submit"]> {
@@ -141,27 +147,37 @@ export class RequestStore implements Store {
   }
 
   /** Returns the response with the result of some work, which is repeated if it lacks memory before it commits. */
-  async answer(call: Call, name: ResponseName, work: () => Promise<object>): Promise<Response> {
-    const { resources } = this.#exchange;
+  answer(call: Call, name: ResponseName, work: () => MaybePromise<object>): MaybePromise<Response> {
     this.encode = (kvs) => {
       // Only `encodeInSteps` knows encoded entries.
       this.#isInPieces = true;
       return encodeEntries(kvs, call.isJson);
     };
-    const fields = await resources.memory.retrying(() => {
+    const respond = (fields: object): MaybePromise<Response> => {
+      if (!this.#isInPieces) return call.answer(name, fields);
+      const encoding = runSteps(encodeInSteps(name, fields, call.isJson), this.clock);
+      return andThen(encoding, (pieces) => answerInPieces(call, pieces, this.#keptBytes));
+    };
+    const retry = async (error: unknown): Promise<Response> => {
+      if (!(error instanceof ShortageError)) throw error;
+      await this.#exchange.resources.memory.waitAfter(error);
+      return await this.answer(call, name, work);
+    };
+    let fields: MaybePromise<object>;
+    try {
       // After a wait, no admission window bounds these reads. So the memory of the last attempt comes first.
       this.keep(0);
       this.forget();
-      return work();
-    });
-    if (!this.#isInPieces) return call.answer(name, fields);
-    const pieces = await runSteps(encodeInSteps(name, fields, call.isJson), this.clock);
-    return answerInPieces(call, pieces, this.#keptBytes);
+      fields = work();
+    } catch (error) {
+      return retry(error);
+    }
+    return fields instanceof Promise ? fields.then(respond, retry) : respond(fields);
   }
 }
 
 /** Returns a response that counts until it is read. @throws {ShortageError} */
-export function answerInPieces(
+function answerInPieces(
   { exchange, contentType }: Call,
   pieces: Iterator<Uint8Array<ArrayBuffer>>,
   sizeBytes: number,

@@ -11,7 +11,8 @@ import { ErrorCode } from "../http2/frames.ts";
 import type { HttpStream } from "../http2/stream.ts";
 import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
-import { DirectRequest, DirectResponse, type HeaderList } from "../wire/direct_request.ts";
+import type { HeaderList } from "../wire/direct_headers.ts";
+import { DirectRequest, DirectResponse } from "../wire/direct_request.ts";
 import { problemOf } from "../wire/errors.ts";
 import { grpcType, statusFields } from "./call.ts";
 import { statusOf } from "./errors.ts";
@@ -86,9 +87,10 @@ export class ServedStream {
 
   #respond(response: Response): void {
     const stream = this.#stream;
-    const headers: HeaderList = [];
-    response.headers.forEach((value, name) => headers.push([name, value]));
-    const isGrpc = headers.some((field) => field[0] === "content-type" && field[1] === grpcType);
+    const headers = response instanceof DirectResponse
+      ? response.headers.list
+      : [...response.headers];
+    const isGrpc = response.headers.get("content-type") === grpcType;
     if (response instanceof DirectResponse) {
       const { content } = response;
       const bytes = typeof content === "string" ? Buffer.from(content) : content;

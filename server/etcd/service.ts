@@ -108,8 +108,8 @@ export function etcdHandler(server: RequestServer): Handler {
     const isRepeated = found?.isStream === true || (monitor.lacks("some") && !isImpatient);
     if (isRepeated) response = delayRefusal(response, server);
     return response instanceof Promise
-      ? response.then((ready) => toWireError(ready, path))
-      : toWireError(response, path);
+      ? response.then((ready) => toWireError(ready, request, path))
+      : toWireError(response, request, path);
   };
 }
 

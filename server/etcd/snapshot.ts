@@ -21,6 +21,7 @@ import {
   writeCountersOf,
 } from "../node/mod.ts";
 import type { RequestUsage } from "../telemetry/request_usage.ts";
+import type { MaybePromise } from "./and_then.ts";
 import { etcdError } from "./errors.ts";
 import type { KeySpan, KeyValue } from "./requests.ts";
 import type { Turns } from "./turns.ts";
@@ -33,6 +34,7 @@ export interface Store {
   /** Owner of its snapshots, for operators. */
   readonly owner: string;
   readonly usage?: RequestUsage;
+  readonly hasOneShard?: boolean;
   /** Runs a command with the permissions and quotas of the request. */
   submit(command: Command): Promise<CommandResult>;
   /** Accounts for entries that the request keeps in memory, or drops if negative. @throws {RequestError} */
@@ -49,7 +51,7 @@ export interface Store {
   readonly shared?: { readonly keyTurns: Turns };
 }
 
-/** How a snapshot is read without a leader. */
+/** What a snapshot takes from this node's own state. */
 interface LocalState {
   readonly freshness?: Freshness;
   /** A key that has been read at its version. */
@@ -78,7 +80,7 @@ export class Snapshot {
   readonly store: Store;
   readonly version: number;
   readonly local: LocalState | undefined;
-  readonly #holds = new Map<KeyRange | undefined, SnapshotHold>();
+  #holds: Map<KeyRange | undefined, SnapshotHold> | undefined;
 
   constructor(store: Store, version: number, local?: LocalState) {
     this.local = local;
@@ -89,18 +91,19 @@ export class Snapshot {
   /** Keeps this version and all later ones readable until disposal. Other ranges may have a shorter retention. */
   async hold(range?: KeyRange): Promise<void> {
     const { store: { database, owner }, version } = this;
+    this.#holds ??= new Map();
     if (this.#holds.has(range)) return;
     this.#holds.set(range, await database.hold({ kind: "read", owner }, { version, range }));
   }
 
-  async get(key: string): Promise<Entry | undefined> {
+  get(key: string): MaybePromise<Entry | undefined> {
     if (key === compactionKey) return undefined;
     const { database, deadlineMs } = this.store;
     const known = this.local?.known;
-    const { value } = known?.key === key
-      ? known
-      : await database.get(key, { at: this.version, deadlineMs });
-    return value && { key, ...value };
+    if (known?.key === key) return entryOf(key, known.value);
+    return database.get(key, { at: this.version, deadlineMs }).then(({ value }) =>
+      entryOf(key, value)
+    );
   }
 
   async count(span: Span): Promise<number> {
@@ -144,9 +147,24 @@ export class Snapshot {
     }
   }
 
-  [Symbol.dispose](): void {
-    for (const hold of this.#holds.values()) hold.release();
+  /** Runs some work, and disposes of the snapshot when it has ended. */
+  disposeAfter<Result>(work: () => MaybePromise<Result>): MaybePromise<Result> {
+    const result = work();
+    // A hold takes a wait, so work that ends at once has none.
+    return result instanceof Promise ? result.finally(() => this[Symbol.dispose]()) : result;
   }
+
+  [Symbol.dispose](): void {
+    this.#holds?.forEach((hold) => hold.release());
+  }
+}
+
+/** Returns a current snapshot for reading only one key; undefined if that takes a wait. */
+export function keySnapshotNow(store: Store, key: string): Snapshot | undefined {
+  // With several shards, the version of a key's shard is not the cluster's revision.
+  const found = store.hasOneShard === true ? store.database.getNow(key) : undefined;
+  if (found === undefined || found.version === 0) return undefined;
+  return new Snapshot(store, found.version, { known: { key, value: found.value } });
 }
 
 /** Returns the revision that a linearizable read of all keys sees. Naming the range keeps it above 0. */
@@ -205,4 +223,8 @@ export function keyValueOf(key: string, value: StoredValue): KeyValue {
     value: value.bytes,
     lease: value.lease === undefined ? 0n : etcdIdOf(value.lease),
   };
+}
+
+function entryOf(key: string, value: StoredValue | undefined): Entry | undefined {
+  return value && { key, ...value };
 }

@@ -15,14 +15,14 @@ import { ShardError } from "../node/mod.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import {
   type Call,
-  framed,
+  framedMessage,
   frameHeadSizeBytes,
   frameSizeOf,
   needsNoPassword,
   smallRequestSizeBytesMax,
 } from "./call.ts";
 import { asRetryable, gatewayStatusOf, Grpc, statusError, statusOf } from "./errors.ts";
-import { encodeMessage, messageJson, type MessageName } from "./messages.ts";
+import { messageJson, type MessageName } from "./messages.ts";
 
 /** Senders wait while this much is unsent. */
 const unsentSizeBytesMax = 65_536;
@@ -118,7 +118,7 @@ export class MessageStream {
     if (this.ended.aborted || this.#isShed) return;
     const bytes = this.#call.isJson
       ? encoder.encode(`{"result":${messageJson(name, fields)}}\n`)
-      : framed([encodeMessage(name, fields)]);
+      : framedMessage(name, fields);
     this.sendEncoded(bytes);
   }
 

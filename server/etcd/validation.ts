@@ -14,6 +14,7 @@ import {
   CompareResult,
   type KeySpan,
   type PutRequest,
+  type RangeRequest,
   type RequestOp,
   sortFields,
   SortOrder,
@@ -46,6 +47,12 @@ export function validateTxn(txn: TxnRequest, rights: Rights): number {
     if (!isEmpty(span)) rights.checkRange(level, span);
   }
   return survey.count;
+}
+
+/** Validates a range request outside a transaction. @throws {RequestError} */
+export function validateRange(request: RangeRequest, rights: Rights): void {
+  const span = checkedRange(request);
+  if (!rights.isAll && !isEmpty(span)) rights.checkRange("read", span);
 }
 
 /** Returns the keys of a request. @throws {RequestError} */
@@ -102,9 +109,7 @@ function surveyOperation(operation: RequestOp, survey: Survey): Writes {
   if (txn !== undefined) return surveyTxn(txn, survey);
   const writes: Writes = { puts: [], deletes: [] };
   if (range !== undefined) {
-    survey.accesses.push(["read", checkedSpan(range)]);
-    const isKnown = range.sortOrder >= 0 && range.sortOrder <= SortOrder.descend;
-    if (!isKnown || !(range.sortTarget in sortFields)) throw etcdError("invalidSort");
+    survey.accesses.push(["read", checkedRange(range)]);
   } else if (put !== undefined) {
     const key = checkedPut(put);
     survey.accesses.push(["write", { start: key, end: `${key}\0` }]);
@@ -114,6 +119,13 @@ function surveyOperation(operation: RequestOp, survey: Survey): Writes {
     survey.accesses.push(["write", writes.deletes[0]]);
   }
   return writes;
+}
+
+function checkedRange(range: RangeRequest): Span {
+  const span = checkedSpan(range);
+  const isKnown = range.sortOrder >= 0 && range.sortOrder <= SortOrder.descend;
+  if (!isKnown || !(range.sortTarget in sortFields)) throw etcdError("invalidSort");
+  return span;
 }
 
 /** Returns the key. */

@@ -19,6 +19,7 @@ import { type Call, callMsDefault, type Method } from "./call.ts";
 import { noLeaderError, statusOf } from "./errors.ts";
 import { LargeWatchResponse } from "./large_watch_response.ts";
 import type { LeaderMonitor } from "./leader_monitor.ts";
+import { encodeMessage } from "./messages.ts";
 import type { WatchCreateRequest, WatchRequest } from "./requests.ts";
 import {
   compactedRevision,
@@ -31,17 +32,13 @@ import { MessageStream } from "./stream.ts";
 import type { StreamLimits } from "./stream_limits.ts";
 import type { StreamAccount } from "./stream_memory.ts";
 import { checkedSpan } from "./validation.ts";
-import {
-  encodeGrpcResponse,
-  encodeResponse,
-  sizeOf,
-  totalSizeOf,
-  typeDelete,
-} from "./watch_events.ts";
+import { grpcResponse, jsonResponse, sizeOf, totalSizeOf, typeDelete } from "./watch_events.ts";
 import { isTransient, Watcher } from "./watcher.ts";
 
 interface OpenWatch {
   readonly id: bigint;
+  /** A `WatchResponse` with only the ID, in protobuf. */
+  readonly encodedId: Uint8Array;
   /** Copied from the request, whose keys are views that would keep its buffer alive. */
   readonly options: Readonly<
     Record<"fragment" | "progressNotify" | "prevKv" | "noPut" | "noDelete", boolean>
@@ -198,7 +195,8 @@ class WatchStream {
     const options = { fragment, progressNotify, prevKv, noPut, noDelete };
     const watcher = this.#watcherOf({ range, options }, from);
     if (this.#watches.size > 0) this.#releases.push(resources.countStream("watches"));
-    const watch = { id, options, range, watcher, start, sentAtMs: this.#nowMs() };
+    const encodedId = encodeMessage("WatchResponse", { watchId: id });
+    const watch = { id, encodedId, options, range, watcher, start, sentAtMs: this.#nowMs() };
     // The pending report does not cover this watch.
     this.#isReportWanted ||= this.#report !== undefined;
     this.#endReport();
@@ -360,13 +358,13 @@ class WatchStream {
       totalSizeOf(events) <= (fragment ? responseSizeBytes : wholeSizeBytesMax);
     this.#noteSent(watch, version);
     watch.eventRevision = version;
-    if (isSmall && !isJson && watchId <= Number.MAX_SAFE_INTEGER) {
+    if (isSmall && !isJson) {
       return this.#stream.sendEncoded(
-        encodeGrpcResponse(headers.encodedFor(version), Number(watchId), events),
+        grpcResponse([headers.encodedFor(version), watch.encodedId], events),
       );
     }
     const fields = { header: headers.of(version), watchId };
-    if (isSmall) return this.#stream.sendEncoded(encodeResponse(fields, events, isJson));
+    if (isSmall) return this.#stream.sendEncoded(jsonResponse(fields, events));
     const pace = (sizeBytes: number): Promise<void> =>
       this.#account.pace(sizeBytes, this.#watches.size > busyWatchCount);
     const { deletedKeys } = this.#limits;

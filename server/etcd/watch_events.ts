@@ -3,34 +3,20 @@
  *
  * @module
  */
-import { ByteWriter } from "../../storage/env/mod.ts";
-import { etcdIdOf, type StoredValue, type WatchEvent, writeCountersOf } from "../node/mod.ts";
+import { BinaryReader } from "npm:@bufbuild/protobuf@2.17.0/wire";
+import { latin1Bytes } from "../../storage/env/mod.ts";
+import type { WatchEvent } from "../node/mod.ts";
 import { framed } from "./call.ts";
 import { encodeMessage, messageJson } from "./messages.ts";
+import { keyValueOf } from "./snapshot.ts";
 
 /** The `EventType` of a deletion, and the `Filter` that omits it. */
 export const typeDelete = 1;
 
-/** Protobuf's tags: the number of a field, and its wire type. */
-const tags = {
-  header: 1 << 3 | 2,
-  revision: 3 << 3,
-  watchId: 2 << 3,
-  events: 11 << 3 | 2,
-  type: 1 << 3,
-  kv: 2 << 3 | 2,
-  prevKv: 3 << 3 | 2,
-  key: 1 << 3 | 2,
-  createRevision: 2 << 3,
-  modRevision: 3 << 3,
-  version: 4 << 3,
-  value: 5 << 3 | 2,
-} as const;
-
-/** All watches of a key share its event, and so its encoding. */
+/** All watches of a key share its event, and so its encodings. */
 const encodedEvents = new WeakMap<WatchEvent, Uint8Array>();
+const eventTexts = new WeakMap<WatchEvent, string>();
 const encoder = new TextEncoder();
-const [eventScratch, entryScratch] = [new ByteWriter(), new ByteWriter()];
 
 /** Returns an estimate of an event's size in a response. */
 export function sizeOf({ key, value, previous }: WatchEvent): number {
@@ -41,20 +27,9 @@ export function totalSizeOf(events: readonly WatchEvent[]): number {
   return events.reduce((sum, event) => sum + sizeOf(event), 0);
 }
 
-/** Returns an `Event` as the gateway's JSON, which is ASCII. The library builds base64 one character at a time. */
-export function eventJson({ key, version, value, previous }: WatchEvent): string {
-  const keyJson = `"key":"${btoa(key)}"`;
-  const entryJson = (stored: StoredValue): string => {
-    const { createdAt, writeCount } = writeCountersOf(stored);
-    const bytes = stored.bytes.length === 0 ? "" : `,"value":"${stored.bytes.toBase64()}"`;
-    const lease = stored.lease === undefined ? "" : `,"lease":"${etcdIdOf(stored.lease)}"`;
-    return `{${keyJson},"create_revision":"${createdAt}","mod_revision":"${stored.version}",` +
-      `"version":"${writeCount}"${bytes}${lease}}`;
-  };
-  const before = previous === undefined ? "" : `,"prev_kv":${entryJson(previous)}`;
-  return value === undefined
-    ? `{"type":"DELETE","kv":{${keyJson},"mod_revision":"${version}"}${before}}`
-    : `{"kv":${entryJson(value)}${before}}`;
+/** Returns an `Event` as the gateway's JSON, which is ASCII. */
+export function eventJson(event: WatchEvent): string {
+  return messageJson("Event", fieldsOf(event));
 }
 
 /** Returns the gateway's line for a response up to its first event. {@linkcode jsonEnd} follows the last. */
@@ -64,84 +39,42 @@ export function jsonStart(fields: object): string {
 
 export const jsonEnd = "]}}\n";
 
-/** Returns a whole response with events, as it is sent. */
-export function encodeResponse(
-  fields: object,
-  events: readonly WatchEvent[],
-  isJson: boolean,
-): Uint8Array {
-  return isJson
-    ? encoder.encode(jsonStart(fields) + events.map(eventJson).join() + jsonEnd)
-    : framed([encodeMessage("WatchResponse", fields), ...events.map(encodedEventOf)]);
+/** Returns the gateway's line for a whole response with events. */
+export function jsonResponse(fields: object, events: readonly WatchEvent[]): Uint8Array {
+  const texts = events.map((event) => eventTexts.getOrInsertComputed(event, eventJson));
+  return encoder.encode(jsonStart(fields) + texts.join() + jsonEnd);
 }
 
-/**
- * Returns the usual response of gRPC, several times faster than {@linkcode encodeResponse}.
- *
- * @param header Its protobuf without the revision, which is that of the last event.
- */
-export function encodeGrpcResponse(
-  header: Uint8Array,
-  watchId: number,
+/** Returns the gRPC frame of a whole response with events. @param fields The encodings of its other fields. */
+export function grpcResponse(
+  fields: readonly Uint8Array[],
   events: readonly WatchEvent[],
 ): Uint8Array {
-  const encoded = events.map(encodedEventOf);
-  entryScratch.clear();
-  entryScratch.bytes(header);
-  writeInteger(entryScratch, tags.revision, events[events.length - 1].version);
-  eventScratch.clear();
-  writeBytes(eventScratch, tags.header, entryScratch.view());
-  if (watchId !== 0) writeInteger(eventScratch, tags.watchId, watchId);
-  return framed([eventScratch.view(), ...encoded]);
+  const missing = events.filter((event) => !encodedEvents.has(event));
+  if (missing.length > 0) keepEncodings(missing);
+  return framed([...fields, ...events.map((event) => encodedEvents.get(event) as Uint8Array)]);
 }
 
-/** Returns an event as a field of a `WatchResponse`. Watches share the bytes. */
-function encodedEventOf(event: WatchEvent): Uint8Array {
-  const encoded = encodedEvents.get(event) ?? encodeEvents([event]);
-  encodedEvents.set(event, encoded);
-  return encoded;
-}
-
-/** Returns events as fields of a `WatchResponse`. The library would allocate kilobytes for each. */
+/** Returns events as fields of a `WatchResponse`. */
 export function encodeEvents(events: readonly WatchEvent[]): Uint8Array {
-  const out = new ByteWriter(totalSizeOf(events));
-  for (const { key, version, value, previous } of events) {
-    eventScratch.clear();
-    if (value === undefined) writeInteger(eventScratch, tags.type, typeDelete);
-    writeBytes(eventScratch, tags.kv, entryOf(key, version, value));
-    if (previous !== undefined) {
-      writeBytes(eventScratch, tags.prevKv, entryOf(key, previous.version, previous));
-    }
-    writeBytes(out, tags.events, eventScratch.view());
+  return encodeMessage("WatchResponse", { events: events.map(fieldsOf) });
+}
+
+/** Encodes events together, because a buffer for each would cost more than its encoding. */
+function keepEncodings(events: readonly WatchEvent[]): void {
+  const bytes = encodeEvents(events);
+  const reader = new BinaryReader(bytes);
+  for (const event of events) {
+    const start = reader.pos;
+    const [, wireType] = reader.tag();
+    reader.skip(wireType);
+    encodedEvents.set(event, bytes.subarray(start, reader.pos));
   }
-  return out.view();
 }
 
-/** Returns a `KeyValue`, which the next call overwrites. */
-function entryOf(key: string, version: number, value: StoredValue | undefined): Uint8Array {
-  const out = entryScratch;
-  const counters = value && writeCountersOf(value);
-  out.clear();
-  out.u8(tags.key);
-  out.latin1Prefixed(key);
-  if (counters !== undefined) writeInteger(out, tags.createRevision, counters.createdAt);
-  writeInteger(out, tags.modRevision, version);
-  if (counters !== undefined) writeInteger(out, tags.version, counters.writeCount);
-  if (value?.bytes.length) writeBytes(out, tags.value, value.bytes);
-  if (value?.lease !== undefined) {
-    out.bytes(encodeMessage("KeyValue", { lease: etcdIdOf(value.lease) }));
-  }
-  return out.view();
-}
-
-/** Writes a protobuf varint field. */
-export function writeInteger(out: ByteWriter, tag: number, value: number): void {
-  out.u8(tag);
-  out.varint(value);
-}
-
-/** Writes a length-delimited protobuf field. */
-export function writeBytes(out: ByteWriter, tag: number, bytes: Uint8Array): void {
-  out.u8(tag);
-  out.bytesPrefixed(bytes);
+function fieldsOf({ key, version, value, previous }: WatchEvent): object {
+  const prevKv = previous && keyValueOf(key, previous);
+  return value === undefined
+    ? { type: typeDelete, kv: { key: latin1Bytes(key), modRevision: BigInt(version) }, prevKv }
+    : { type: 0, kv: keyValueOf(key, value), prevKv };
 }

@@ -9,6 +9,7 @@ import { encodeFields, encodeStatus, type Field, listSizeOf } from "./hpack.ts";
 
 const noBytes: Buffer = Buffer.alloc(0);
 const capacityBytesMin = 512;
+const expectedBytesMax = 8_192;
 /** HPACK's instruction to set the table size to 0. */
 const emptyTable = 0x20;
 
@@ -19,6 +20,8 @@ export class FrameWriter {
   readonly #onFirstFrame: () => void;
   #out: Buffer = noBytes;
   #end = 0;
+  /** The next write is probably as large as the last. Growing a buffer costs more than filling it. */
+  #expectedBytes = 0;
 
   /** @param onFirstFrame Arranges a later call of `take`. */
   constructor(onFirstFrame: () => void) {
@@ -37,6 +40,7 @@ export class FrameWriter {
   take(): Buffer {
     const bytes = this.#out.subarray(0, this.#end);
     this.#out = noBytes;
+    this.#expectedBytes = Math.min(this.#end, expectedBytesMax);
     this.#end = 0;
     return bytes;
   }
@@ -94,7 +98,9 @@ export class FrameWriter {
     const at = this.#end + headSizeBytes;
     const old = this.#out;
     if (at + length <= old.length) return at;
-    this.#out = Buffer.allocUnsafe(Math.max(at + length + capacityBytesMin, 2 * old.length));
+    this.#out = Buffer.allocUnsafe(
+      Math.max(Math.max(at + length, this.#expectedBytes) + capacityBytesMin, 2 * old.length),
+    );
     if (old.length > 0) this.#out.set(old);
     else this.#onFirstFrame();
     return at;

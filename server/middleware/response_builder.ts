@@ -6,7 +6,7 @@
 import type { MemoryGuard } from "../admission/memory_guard.ts";
 import type { Freshness } from "../node/mod.ts";
 import type { RequestUsage } from "../telemetry/request_usage.ts";
-import { DirectRequest, DirectResponse } from "../wire/direct_request.ts";
+import { responseTo } from "../wire/direct_request.ts";
 import type { ProblemBody } from "../wire/errors.ts";
 import { wellFormedJson } from "../wire/portable_json.ts";
 import { versionstampText } from "../wire/times.ts";
@@ -91,11 +91,7 @@ export class ResponseBuilder {
       const bytes = typeof body === "string" ? encoder.encode(body) : body;
       return this.#answerLarge(initOf(status, contentType), bytes);
     }
-    // The runtime takes longer to convert options than to apply its defaults.
-    const init = status === 200 ? undefined : { status };
-    const response = isWhole && request instanceof DirectRequest
-      ? new DirectResponse(body, init)
-      : new Response(body, init);
+    const response = isWhole ? responseTo(request, body, status) : new Response(body, { status });
     response.headers.set("content-type", contentType);
     return this.#completed(response, status);
   }

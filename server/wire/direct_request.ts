@@ -3,17 +3,15 @@
  *
  * @module
  */
+import { DirectHeaders, type HeaderList } from "./direct_headers.ts";
 
-/** Headers in the order of the message. Names keep their case. */
-export type HeaderList = [name: string, value: string][];
-
-type UsedMembers = "method" | "url" | "headers" | "signal" | "body" | "bytes";
+type UsedMembers = "method" | "url" | "signal" | "body" | "bytes";
 
 /** The parts of `Request` that the pipeline uses. The costly ones are created on demand. */
 export class DirectRequest implements Pick<Request, UsedMembers> {
   readonly method: string;
   readonly url: string;
-  readonly headers: Headers;
+  readonly headers: DirectHeaders;
   /** The body: bytes if it had arrived when the request was dispatched. */
   source: Uint8Array<ArrayBuffer> | ReadableStream<Uint8Array<ArrayBuffer>>;
   #controller: AbortController | undefined;
@@ -26,7 +24,7 @@ export class DirectRequest implements Pick<Request, UsedMembers> {
   ) {
     this.method = head.method;
     this.url = url;
-    this.headers = new Headers(head.headers);
+    this.headers = new DirectHeaders(head.headers);
     this.source = source;
   }
 
@@ -52,12 +50,31 @@ export class DirectRequest implements Pick<Request, UsedMembers> {
   }
 }
 
-/** A response whose body can be sent at once. `Response` yields even a short body only asynchronously. */
-export class DirectResponse extends Response {
-  readonly content: string | Uint8Array;
+/** The parts of `Response` that the pipeline uses, with a body that can be sent at once. */
+export class DirectResponse implements Pick<Response, "status" | "body"> {
+  readonly status: number;
+  readonly headers: DirectHeaders = new DirectHeaders([]);
+  readonly content: string | Uint8Array<ArrayBuffer>;
 
-  constructor(body: string | Uint8Array<ArrayBuffer>, init?: ResponseInit) {
-    super(body, init);
-    this.content = typeof body === "string" ? body : new Uint8Array(body);
+  constructor(content: DirectResponse["content"], status: number) {
+    this.status = status;
+    this.content = content;
   }
+
+  get body(): Response["body"] {
+    return new Response(this.content).body;
+  }
+}
+
+/** Returns a response of the kind that the server of a request sends fastest. The caller must not change the body. */
+export function responseTo(
+  request: Request,
+  body: DirectResponse["content"],
+  status: number,
+): Response {
+  if (request instanceof DirectRequest) {
+    return new DirectResponse(body, status) as unknown as Response;
+  }
+  // The runtime takes longer to convert options than to apply its defaults.
+  return new Response(body, status === 200 ? undefined : { status });
 }

@@ -2,11 +2,11 @@ import { deepEqual, equal } from "node:assert/strict";
 import { framed } from "../../../server/etcd/call.ts";
 import { encodeMessage, messageJson } from "../../../server/etcd/messages.ts";
 import { keyValueOf } from "../../../server/etcd/snapshot.ts";
-import { encodeGrpcResponse, encodeResponse } from "../../../server/etcd/watch_events.ts";
+import { grpcResponse, jsonResponse } from "../../../server/etcd/watch_events.ts";
 import { leaseIdOfEtcd } from "../../../server/node/mod.ts";
 import { bytesOf } from "./grpc_calls.ts";
 
-Deno.test("etcd: events are encoded as the protobuf library encodes them", () => {
+Deno.test("etcd: a response is the same whichever of its events other watches have encoded", () => {
   const [key, version] = ["k\xff\0", 1_798_700_000_000_001];
   const plain = { version, contentType: "text/plain", expiresAt: undefined };
   const counters = { createdAt: 7, writeCount: 300 };
@@ -29,16 +29,17 @@ Deno.test("etcd: events are encoded as the protobuf library encodes them", () =>
       prevKv: previous && keyValueOf(key, previous),
     })),
   };
-  deepEqual(
-    encodeResponse(fields, events, false),
-    framed([encodeMessage("WatchResponse", expected)]),
-  );
-  deepEqual(
-    encodeGrpcResponse(encodeMessage("ResponseHeader", { memberId: 2n }), 3, events),
-    encodeResponse(fields, events, false),
-  );
-  equal(
-    new TextDecoder().decode(encodeResponse(fields, events, true)),
-    `{"result":${messageJson("WatchResponse", expected)}}\n`,
-  );
+  const parts = [
+    encodeMessage("HeaderResponse", fields),
+    encodeMessage("WatchResponse", { watchId: fields.watchId }),
+  ];
+  for (const count of [2, 5, events.length]) {
+    const some = <Item>(all: Item[]): Item[] => all.filter((_, at) => at * 4 % all.length < count);
+    const own = { ...expected, events: some(expected.events) };
+    deepEqual(grpcResponse(parts, some(events)), framed([encodeMessage("WatchResponse", own)]));
+    equal(
+      new TextDecoder().decode(jsonResponse(fields, some(events))),
+      `{"result":${messageJson("WatchResponse", own)}}\n`,
+    );
+  }
 });
