@@ -37,16 +37,15 @@ import {
 import { versionNever } from "../wire/times.ts";
 import { isKvKey, KvDatabase, storedValue } from "./database.ts";
 import type { Call } from "./early_answer.ts";
-import { readMessage, refuse } from "./message_body.ts";
+import { type Codec, readMessage, refuse } from "./message_body.ts";
 import {
   type AtomicWrite,
   type KvCheck,
   type KvEnqueue,
   type KvMutation,
   MutationType,
-  readWrite,
   versionOf,
-  writeAnswer,
+  type WriteOutcome,
   writeSizeBytesMax,
   WriteStatus,
 } from "../wire/kv_messages.ts";
@@ -79,8 +78,8 @@ const absent = new Uint8Array(10);
 /** Reads an `AtomicWrite`, and returns what commits it. */
 export const writeCall: Call = async (exchange) => {
   const kv = new KvDatabase(exchange.path);
-  const readBody = (body: Uint8Array) => ({ body, ...readWrite(body) });
-  const write = await readMessage(exchange, readBody, writeSizeBytesMax);
+  const readBody = (body: Uint8Array, codec: Codec) => ({ body, ...codec.readWrite(body) });
+  const { message: write, codec } = await readMessage(exchange, readBody, writeSizeBytesMax);
   checkLimits(write, kv);
   const { database: { versionNow }, node } = exchange.context;
   const nowMicros = node.agreedMicros() ?? versionNow;
@@ -89,9 +88,9 @@ export const writeCall: Call = async (exchange) => {
     exchange,
     () => ({ scope: [exchange.path], content: [], body: write.body }),
   );
-  const counted = (command: Transaction, request: RequestIdentity) => () => {
+  const counted = (command: Transaction, request: RequestIdentity) => async () => {
     exchange.resources.countOperations(write.mutations.length + write.enqueues.length);
-    return commit(exchange, command, request);
+    return codec.writeAnswer(await commit(exchange, command, request));
   };
   if (named === undefined) {
     const id = crypto.getRandomValues(new Uint8Array(identitySizeBytes));
@@ -128,7 +127,7 @@ async function commit(
   exchange: Exchange,
   command: Transaction,
   request: RequestIdentity,
-): Promise<Uint8Array<ArrayBuffer>> {
+): Promise<WriteOutcome> {
   const { clock, config } = exchange.context;
   const endMs = exchange.deadlineMs + electionWaitMs(config, findOutMsMin);
   let { deadlineMs } = exchange;
@@ -146,7 +145,7 @@ async function commit(
       if (!(error instanceof ShardError)) throw error;
       // A cluster that follows an archive takes no writes, and need not take any for weeks.
       if (error.code === "standby" || error.code === "read_only") {
-        if (!isInDoubt) return writeAnswer({ status: WriteStatus.disabled });
+        if (!isInDoubt) return { status: WriteStatus.disabled };
         // After a 5xx, the client would send the commit again, possibly to the successor.
         const message = "Cannot confirm the commit: it may have been applied " +
           "before the cluster stopped accepting writes";
@@ -285,13 +284,13 @@ function messageOf(given: KvEnqueue, kv: KvDatabase, { nowMicros, versionNow }: 
   return { op: "set", key: kv.queuePrefix + name, value };
 }
 
-function answerOf(result: CommandResult, sizeBytesMax: number): Uint8Array<ArrayBuffer> {
+function answerOf(result: CommandResult, sizeBytesMax: number): WriteOutcome {
   switch (result.outcome) {
     case "committed":
-      return writeAnswer({ status: WriteStatus.success, version: result.version });
+      return { status: WriteStatus.success, version: result.version };
     case "check_failed": {
       const { failedChecks } = result;
-      return writeAnswer({ status: WriteStatus.checkFailure, failedChecks });
+      return { status: WriteStatus.checkFailure, failedChecks };
     }
     case "invalid":
       return refuse(result.reason);

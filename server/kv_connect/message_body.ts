@@ -8,21 +8,33 @@
 import { MalformedBytesError } from "../../storage/env/mod.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
+import type * as CodecModule from "./codec.ts";
+
+/** The functions that decode requests and encode responses. */
+export type Codec = typeof CodecModule;
+
+let loading: Promise<Codec> | undefined;
 
 /** Refuses a call. @throws {RequestError} */
 export function refuse(message: string): never {
   throw new RequestError("invalid_request", message);
 }
 
-/** Reads the message in a body. @throws {RequestError} */
+/** Returns the codec. A thread loads it, and the protobuf library, for its first call. */
+export function loadCodec(): Promise<Codec> {
+  return loading ??= import("./codec.ts");
+}
+
+/** Reads the message in a body. Returns it with the codec for the response. @throws {RequestError} */
 export async function readMessage<Message>(
   exchange: Exchange,
-  read: (bytes: Uint8Array) => Message,
+  read: (bytes: Uint8Array, codec: Codec) => Message,
   sizeBytesMax: number,
-): Promise<Message> {
+): Promise<{ readonly message: Message; readonly codec: Codec }> {
   const bytes = await exchange.resources.readBody({ sizeBytesMax, code: "request_too_large" });
+  const codec = await loadCodec();
   try {
-    return read(bytes);
+    return { message: read(bytes, codec), codec };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     return refuse(`Cannot read the body as protobuf: ${error.message}`);

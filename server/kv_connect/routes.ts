@@ -22,7 +22,7 @@ import type { AppContext, WorkerContext } from "../http/context.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import type { Exchange, MainExchange } from "../middleware/exchange.ts";
 import type { Route, WorkerRoute } from "../middleware/route.ts";
-import { readRanges, readWrite, writeSizeBytesMax } from "../wire/kv_messages.ts";
+import { writeSizeBytesMax } from "../wire/kv_messages.ts";
 import { itemCountOf, traits } from "../middleware/route_traits.ts";
 import { StreamPacer } from "../middleware/stream_pacer.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
@@ -31,7 +31,7 @@ import { splitUrl } from "../wire/url.ts";
 import { writeCall } from "./atomic_write.ts";
 import { databasePathPrefix, KvDatabase } from "./database.ts";
 import { answerCall, isTrouble } from "./early_answer.ts";
-import { refuse } from "./message_body.ts";
+import { loadCodec, refuse } from "./message_body.ts";
 import { readCall } from "./snapshot_read.ts";
 import { answerWatch } from "./watch_frames.ts";
 
@@ -54,7 +54,8 @@ export function kvDataRoutes(context: WorkerContext, timeouts: Timeouts): readon
       traits: {
         ...traits.dataRead,
         // The data node rejects a larger body without parsing it.
-        countOperations: (body) => body.length <= orderSizeBytesMax ? readRanges(body).length : 1,
+        countOperations: async (body) =>
+          body.length <= orderSizeBytesMax ? (await loadCodec()).readRanges(body).length : 1,
         latencySeries: ["read"],
       },
       workload: "kvRead",
@@ -67,9 +68,9 @@ export function kvDataRoutes(context: WorkerContext, timeouts: Timeouts): readon
         ...traits.dataWrite,
         // KV Connect has no request IDs, and its clients retry writes with an unknown outcome.
         retry: "generated_key",
-        countOperations: (body) =>
+        countOperations: async (body) =>
           body.length <= writeSizeBytesMax
-            ? itemCountOf(readWrite(body), ["mutations", "enqueues"])
+            ? itemCountOf((await loadCodec()).readWrite(body), ["mutations", "enqueues"])
             : 1,
         latencySeries: ["write"],
       },

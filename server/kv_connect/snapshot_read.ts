@@ -15,7 +15,7 @@ import { orderSizeBytesMax } from "../wire/limits.ts";
 import { KvDatabase } from "./database.ts";
 import type { Call } from "./early_answer.ts";
 import { readMessage, refuse } from "./message_body.ts";
-import { type KvEntry, rangesAnswer, type ReadRange, readRanges } from "../wire/kv_messages.ts";
+import type { KvEntry, ReadRange } from "../wire/kv_messages.ts";
 import { readReserved } from "./key_values.ts";
 
 const rangeCountMax = 10;
@@ -27,7 +27,11 @@ const answerSizeBytesMax = 67_108_864;
 /** Reads a `SnapshotRead`, and returns what answers it. */
 export const readCall: Call = async (exchange) => {
   const kv = new KvDatabase(exchange.path);
-  const ranges = await readMessage(exchange, readRanges, orderSizeBytesMax);
+  const { message: ranges, codec } = await readMessage(
+    exchange,
+    (body, codec) => codec.readRanges(body),
+    orderSizeBytesMax,
+  );
   checkRanges(ranges);
   const { rights } = exchange.caller;
   const touched = exchange.touched = ranges.map(({ start, end }) =>
@@ -41,7 +45,7 @@ export const readCall: Call = async (exchange) => {
   return async () => {
     exchange.resources.countOperations(ranges.length);
     if (ranges.every(({ start, end }) => end === `${start}\0`)) {
-      return rangesAnswer(await readKeys(exchange, kv, ranges));
+      return codec.rangesAnswer(await readKeys(exchange, kv, ranges));
     }
     const found = await exchange.resources.memory.read({
       sizeBytesMax: sizeBytesMaxOf(exchange),
@@ -49,7 +53,7 @@ export const readCall: Call = async (exchange) => {
       isCut: (lists) => lists === undefined,
       sizeOf: (lists) => sumBy(lists?.flat() ?? [], ({ key, value }) => key.length + value.length),
     });
-    return rangesAnswer(found ?? refuseSize(exchange));
+    return codec.rangesAnswer(found ?? refuseSize(exchange));
   };
 };
 

@@ -17,8 +17,8 @@ import type { StreamPacer } from "../middleware/stream_pacer.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 import { orderSizeBytesMax, timeoutMsDefault } from "../wire/limits.ts";
 import { KvDatabase } from "./database.ts";
-import { readMessage, refuse } from "./message_body.ts";
-import { pingFrame, readWatchedKeys, watchFrame } from "../wire/kv_messages.ts";
+import { type Codec, readMessage, refuse } from "./message_body.ts";
+import { pingFrame } from "../wire/kv_messages.ts";
 import { electionWaitMs } from "../node/defaults.ts";
 import { piecesOf } from "../middleware/compression.ts";
 import { readReserved } from "./key_values.ts";
@@ -44,7 +44,11 @@ export async function answerWatch(
   parts: WatchParts,
 ): Promise<ReadableStream<Uint8Array<ArrayBuffer>>> {
   const kv = new KvDatabase(exchange.path);
-  const keys = await readMessage(exchange, readWatchedKeys, orderSizeBytesMax);
+  const { message: keys, codec } = await readMessage(
+    exchange,
+    (body, codec) => codec.readWatchedKeys(body),
+    orderSizeBytesMax,
+  );
   if (keys.length === 0) refuse("Cannot watch: there is no key");
   if (keys.length > keyCountMax) refuse(`Too many keys (max ${keyCountMax})`);
   for (const key of keys) {
@@ -55,7 +59,7 @@ export async function answerWatch(
   for (const key of touched) exchange.caller.rights.checkKey("read", key);
   // Each key takes a watch of the database.
   exchange.resources.admitStream("watches", keys.length);
-  const stream = new WatchFrames(exchange, { ...parts, kv, keys });
+  const stream = new WatchFrames(exchange, { ...parts, kv, keys, codec });
   await stream.begin();
   return new ReadableStream(stream, { highWaterMark: 0 });
 }
@@ -66,6 +70,7 @@ type Frame = Uint8Array<ArrayBuffer> | ReadableStreamDefaultReader<Uint8Array<Ar
 interface FrameParts extends WatchParts {
   readonly kv: KvDatabase;
   readonly keys: readonly string[];
+  readonly codec: Codec;
 }
 
 /** Frames of one client, as the source of a `ReadableStream`. */
@@ -224,7 +229,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
       return value && this.#parts.kv.entryOf({ ...value, key: this.#keys[place] });
     });
     if (!hasChanges || this.#isEnded) return undefined;
-    const frame = watchFrame(entries);
+    const frame = this.#parts.codec.watchFrame(entries);
     this.#exchange.usage.streamed(frame.length);
     if (!memory.mustHold(frame.length)) return frame;
     resources.countChunk(frame.length);

@@ -175,9 +175,9 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "a message of Deno KV has millions of parts",
-    file: "server/wire/kv_messages.ts",
-    find: "++this.#count <=",
-    replace: "this.#count <=",
+    file: "server/kv_connect/codec.ts",
+    find: "reader.pos < end && ++count <=",
+    replace: "reader.pos < end && count <=",
     tests: ["tests/server/kv_connect/atomic_write_test.ts"],
   },
   {

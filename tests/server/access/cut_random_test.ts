@@ -8,7 +8,8 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { rangesAnswer, ValueEncoding, watchFrame } from "../../../server/wire/kv_messages.ts";
+import { rangesAnswer, watchFrame } from "../../../server/kv_connect/codec.ts";
+import { ValueEncoding } from "../../../server/wire/kv_messages.ts";
 import { decodeCursor } from "../../../server/wire/cursor_token.ts";
 import { rightLevels } from "../../../server/node/mod.ts";
 import { escapedBytes, latin1Bytes, latin1Decode, SeededRandom } from "../../../storage/env/mod.ts";

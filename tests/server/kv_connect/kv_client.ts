@@ -3,11 +3,15 @@
  *
  * @module
  */
+import { loadCodec } from "../../../server/kv_connect/message_body.ts";
 import type { Server } from "../../../server/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { ways } from "../../support/server/application.ts";
 import { withNode } from "../cli/harness.ts";
 import { withApp } from "../../support/server/real_node.ts";
+
+// A test in virtual time cannot wait for the loading of a module.
+await loadCodec();
 
 /** The token that all clients of the tests name. */
 export const accessToken = "kv-test-token";

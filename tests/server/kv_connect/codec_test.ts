@@ -1,14 +1,13 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import {
-  pingFrame,
   rangesAnswer,
   readRanges,
   readWatchedKeys,
   readWrite,
-  versionOf,
   watchFrame,
   writeAnswer,
-} from "../../../server/wire/kv_messages.ts";
+} from "../../../server/kv_connect/codec.ts";
+import { pingFrame, versionOf } from "../../../server/wire/kv_messages.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import * as fc from "../../support/fast_check.ts";
 
@@ -72,8 +71,18 @@ Deno.test("Messages of any bytes are read or refused", () => {
     "00 00",
     "0a ff ff ff ff 7f",
     "08 ffffffffffffffffffff01",
+    // An unknown field with a long number, and a group.
+    "50 ffffffffffffffffffff01",
+    "53 54",
+    // A key with the type of a number, and a limit with that of bytes.
+    "0a 02 08 00",
+    "0a 02 1a 00",
+    // A key and a number that end after their range.
+    "0a 02 0a 02 0a 00",
+    "0a 02 18 80 01",
   ];
   for (const text of broken) throws(() => readRanges(hex(text)), MalformedBytesError, text);
+  throws(() => readWrite(hex("1a 04 22 01 80 01")), MalformedBytesError);
 });
 
 const entry = { key: "\x02a\0", value: hex("ff0f30"), encoding: 1, version: 0x065bfeda25e000 };
