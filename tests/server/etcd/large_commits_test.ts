@@ -3,7 +3,8 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { DeletedKeys } from "../../../server/etcd/deleted_keys.ts";
 import { LargeWatchResponse } from "../../../server/etcd/large_watch_response.ts";
-import { encodeResponse } from "../../../server/etcd/watch_events.ts";
+import { encodeMessage } from "../../../server/etcd/messages.ts";
+import { grpcResponse } from "../../../server/etcd/watch_events.ts";
 import type { WatchEvent } from "../../../server/node/mod.ts";
 import type { Json } from "../../conformance/caller.ts";
 import { text } from "../../sharding/resharding/resharded_cluster.ts";
@@ -95,7 +96,11 @@ Deno.test("responses share the keys of a deletion, and count those that do not f
   deepEqual(responses.map(({ length }) => length > 100_000), [false, false, false, true]);
   for (const [at, response] of responses.entries()) {
     const pieces = await Array.fromAsync({ [Symbol.asyncIterator]: () => response.pieces });
-    ok(Buffer.concat(pieces).equals(encodeResponse(fields, eventsOf(fillers[at]), false)));
+    ok(
+      Buffer.concat(pieces).equals(
+        grpcResponse([encodeMessage("WatchResponse", fields)], eventsOf(fillers[at])),
+      ),
+    );
     response.release();
   }
   ok(open("c").length < 100_000);
