@@ -71,7 +71,7 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "the peer port takes whoever dials",
     file: "consensus/peers/greeter_deno.ts",
-    find: "isEqual(answer, proofOf(proven, known, version))",
+    find: "isEqual(answer, proofOf(proven, known))",
     replace: "answer.length > 0",
     tests: ["tests/consensus/peers/greeter_deno_test.ts"],
   },

@@ -73,12 +73,4 @@ export const archivedLinkBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/resharding/shard_copy_test.ts"],
     filter: "links",
   },
-  {
-    name: "a node without shards lets a program join that knows no links",
-    file: "server/node/opening_shards.ts",
-    find: " || router.placed.hasLinks",
-    replace: "",
-    tests: ["tests/sharding/router/placed_shards_test.ts"],
-    filter: "linked",
-  },
 ];

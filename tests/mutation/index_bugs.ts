@@ -145,13 +145,6 @@ export const indexBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/shard/indexes/entries_test.ts"],
   },
   {
-    name: "an older node joins a cluster with an index",
-    file: "sharding/cluster/feature_table.ts",
-    find: "parts.hasCatalog?.()",
-    replace: "false",
-    tests: ["tests/server/routes/admin/indexes_test.ts"],
-  },
-  {
     name: "a smaller deletion gets the remembered refusal",
     file: "server/routes/keys/range.ts",
     find: "[...scope, String(limit)]",

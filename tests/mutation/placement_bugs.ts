@@ -47,8 +47,8 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...placing,
     name: "leaders are evened out by single changes only",
-    find: "let isDone = isLegacy && !members.some(isThread);",
-    replace: "let isDone = true;",
+    find: "let isDone = false; !isDone;) {\n    const fewest",
+    replace: "let isDone = true; !isDone;) {\n    const fewest",
     filter: "a chain of changes",
   },
   {
@@ -316,12 +316,6 @@ export const placementBugs: readonly PlantedBug[] = [
     name: "a node that drains is to lead",
     find: ".filter(({ isDraining }) => !isDraining)",
     replace: "",
-  },
-  {
-    ...orders,
-    name: "shards are placed beside an older program",
-    find: 'known === undefined ? featureRefusal(parts, "placement") : undefined',
-    replace: "undefined",
   },
   {
     ...balancer,

@@ -24,8 +24,8 @@ export const pluralBugs: readonly PlantedBug[] = [{
 }, {
   name: "plural: an upgrade is finalized while an older member is down",
   file: "server/node/upgrade.ts",
-  find: "members.every((member) => member.protocol === target)",
-  replace: "protocol === target",
+  find: "const isFinalized = version === target",
+  replace: "const isFinalized = protocol === target",
   tests,
   filter: "upgrade:",
 }, {

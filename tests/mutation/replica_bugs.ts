@@ -147,13 +147,6 @@ export const replicaBugs: readonly PlantedBug[] = [
     tests: ["tests/consensus/peers/channel_test.ts"],
   },
   {
-    name: "calls of many go to a node that does not know them",
-    file: "consensus/peers/channel.ts",
-    find: "this.protocolOf(target) >= protocolSince.batchedCalls",
-    replace: "true",
-    tests: ["tests/consensus/peers/many_test.ts"],
-  },
-  {
     name: "a large call travels among many",
     file: "consensus/peers/channel.ts",
     find: 'options.isGathered === true && lane === "control"',

@@ -11,7 +11,7 @@ export const successionBugs: readonly PlantedBug[] = [
   {
     name: "lineage: recover-quorum forgets the archives",
     file: "server/node/admin/bootstrap.ts",
-    find: 'keepsArchives ? "recover_archived" : "recover"',
+    find: 'machine.state.archives.length > 0 ? "recover_archived" : "recover"',
     replace: '"recover"',
     tests,
     filter: "reaches the archive late",

@@ -274,12 +274,12 @@ Deno.test("a member whose machine takes nothing does not keep the leadership it 
   }
 });
 
-Deno.test("commitSyncMs() discounts a disk that alone is slow, and is 0 beside an older voter", () => {
-  const latencies = [[900, 800], [1, 900], [900, undefined]].map((reported) => {
+Deno.test("commitSyncMs() discounts a disk that alone is slow", () => {
+  const latencies = [[900, 800], [1, 900]].map((reported) => {
     const followers = () => reported.map((syncMs, at) => followerOf(at + 2, { syncMs }));
     const node = { membership: votersOf(1, 2, 3), followers };
     const group = groupOf({ node, log: { syncLatency: { lastMs: 700 } } });
     return new GroupChanges(group).commitSyncMs();
   });
-  deepEqual(latencies, [800, 200, 0]);
+  deepEqual(latencies, [800, 200]);
 });

@@ -6,7 +6,7 @@ import { secret, strange, tcpNode } from "./tcp_fixture.ts";
 
 async function greeted(address: string) {
   const { connection } = await strange(address);
-  const greeter = new PeerGreeter({ secret, versionMax: 4 });
+  const greeter = new PeerGreeter({ secret, versionMax: 20 });
   await greeter.dial(connection, { nodeId: 0, clusterId: "" }, { purpose: "ask" });
   return connection;
 }

@@ -310,41 +310,6 @@ Deno.test("PeerChannel.close() fails what waits, and everything after", async ()
   await pair.a.close();
 });
 
-Deno.test("PeerChannel leaves notes out towards a node of version 3", async () => {
-  const pair = new Pair();
-  const old = pair.hub.transport("n3", 3);
-  const channel = channelOver(old, pair.clock);
-  const peers = [1, 2, 3].map((nodeId) => ({ nodeId, address: `n${nodeId}` }));
-  await pair.start();
-  await channel.start();
-  channel.identify({ nodeId: 3, clusterId: "c" });
-  for (const each of [pair.a, pair.b, channel]) each.setPeers(peers);
-  const notes: number[] = [];
-  channel.onRaft((_source, _groupId, message) => {
-    if (message.kind === "heartbeat") notes.push(message.note);
-  });
-  pair.b.onRaft((_source, _groupId, message) => {
-    if (message.kind === "heartbeat") notes.push(message.note);
-  });
-  await pair.pass(5);
-  for (const to of [2, 3]) {
-    pair.a.sendRaft(1, {
-      kind: "heartbeat",
-      from: 1,
-      to,
-      term: 1,
-      commitIndex: 1,
-      safeIndex: 1,
-      round: 1,
-      isQuiet: false,
-      note: 70,
-      noteIndex: 1,
-    });
-  }
-  await pair.pass(5);
-  deepEqual(notes.toSorted(), [0, 70]);
-});
-
 const wrong: readonly [string, (index: number) => Entry][] = [
   ["a gap", (index) => ({ index: index + 2, term: 9, kind: "noop", payload: new Uint8Array(0) })],
   [

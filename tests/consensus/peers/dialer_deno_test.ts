@@ -8,7 +8,7 @@ import { clusterId, introduce, secret, tcpNode } from "./tcp_fixture.ts";
 const identity = { nodeId: 0, clusterId: "" };
 
 function dialer(): PeerDialer {
-  const greeter = new PeerGreeter({ secret, versionMax: 4 });
+  const greeter = new PeerGreeter({ secret, versionMax: 20 });
   return new PeerDialer({ greeter, queueSizeBytesMax: 1_048_576, onRefused: () => {} });
 }
 

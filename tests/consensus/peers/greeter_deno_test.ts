@@ -67,19 +67,19 @@ function meet(
   const [a, b] = pipe();
   const dialing = new PeerGreeter({
     secret: dialer.secret ?? "s",
-    versionMax: dialer.versionMax ?? 4,
+    versionMax: dialer.versionMax ?? 20,
   }).dial(a, dialer.identity ?? one, { purpose: "control", wantedId: dialer.wantedId }).finally(
     () => a.close(),
   );
-  const welcoming = new PeerGreeter({ secret: listener.secret ?? "s", versionMax: 4 })
+  const welcoming = new PeerGreeter({ secret: listener.secret ?? "s", versionMax: 20 })
     .welcome(b, listener.identity ?? two, { standingOf: () => listener.standing ?? "member" });
   return { dialing, welcoming };
 }
 
 Deno.test("PeerGreeter has two members know each other", async () => {
-  const { dialing, welcoming } = meet({ versionMax: 3 });
+  const { dialing, welcoming } = meet({ versionMax: 19 });
   const [challenge, { hello, version }] = await Promise.all([dialing, welcoming]);
-  deepEqual([challenge.nodeId, challenge.version, hello.nodeId, version], [2, 3, 1, 3]);
+  deepEqual([challenge.nodeId, challenge.version, hello.nodeId, version], [2, 19, 1, 19]);
 });
 
 const refusals = [
@@ -91,8 +91,8 @@ const refusals = [
   },
   {
     name: "no common version",
-    dialer: { versionMax: 2 },
-    want: /versions 3 to 2, but this node supports 3 to 4/,
+    dialer: { versionMax: 18 },
+    want: /versions 19 to 18, but this node supports 19 to 20; upgrade one release at a time/,
   },
   {
     name: "a node that is no member",
@@ -139,14 +139,14 @@ for (const { name, dialer, listener, want, isPassing } of refusals) {
 Deno.test("PeerGreeter proves nothing to a stranger who dials, not even for a question", async () => {
   for (const purpose of ["control", "ask"] as const) {
     const [a, b] = pipe();
-    const hello: Hello = { ...one, purpose, versionMin: 3, versionMax: 4, nonce: nonceOf(1) };
-    const welcoming = new PeerGreeter({ secret: "s", versionMax: 4 })
+    const hello: Hello = { ...one, purpose, versionMin: 19, versionMax: 20, nonce: nonceOf(1) };
+    const welcoming = new PeerGreeter({ secret: "s", versionMax: 20 })
       .welcome(b, two, { standingOf: () => "member" });
     a.send(encodeHello(hello));
     const challenge = await a.next() ?? new Uint8Array();
     // All that it says depends on no secret: another nonce is the only difference to this one.
     const { nonce } = decodeChallenge(challenge);
-    deepEqual(challenge.slice(), encodeChallenge({ ...two, version: 4, nonce }));
+    deepEqual(challenge.slice(), encodeChallenge({ ...two, version: 20, nonce }));
     a.send(nonceOf(2));
     await rejects(welcoming, /does not know the cluster secret/);
     const refusal = await a.next() ?? new Uint8Array();
@@ -156,7 +156,7 @@ Deno.test("PeerGreeter proves nothing to a stranger who dials, not even for a qu
 });
 
 Deno.test("PeerGreeter takes no proof of an earlier connection, and not its own", async () => {
-  const greeter = new PeerGreeter({ secret: "s", versionMax: 4 });
+  const greeter = new PeerGreeter({ secret: "s", versionMax: 20 });
   const options = { standingOf: (): Standing => "member" };
   const [a, b] = pipe();
   const [c, d] = pipe();
@@ -186,10 +186,10 @@ Deno.test("PeerGreeter takes no proof of an earlier connection, and not its own"
 
 Deno.test("PeerGreeter refuses a listener that sends the dialer's own proof back", async () => {
   const [a, b] = pipe();
-  const dialing = new PeerGreeter({ secret: "s", versionMax: 4 })
+  const dialing = new PeerGreeter({ secret: "s", versionMax: 20 })
     .dial(a, one, { purpose: "control", wantedId: 2 });
   await b.next();
-  b.send(encodeChallenge({ ...two, version: 4, nonce: nonceOf(1) }));
+  b.send(encodeChallenge({ ...two, version: 20, nonce: nonceOf(1) }));
   b.send(encodeWelcome((await b.next() ?? new Uint8Array()).slice()));
   await rejects(dialing, /it does not know the cluster secret/);
   a.close();
@@ -197,7 +197,7 @@ Deno.test("PeerGreeter refuses a listener that sends the dialer's own proof back
 
 Deno.test("PeerGreeter says where the other side has gone", async () => {
   const [a, b] = pipe();
-  const dialing = new PeerGreeter({ secret: "s", versionMax: 4 }).dial(a, one, {
+  const dialing = new PeerGreeter({ secret: "s", versionMax: 20 }).dial(a, one, {
     purpose: "control",
   });
   b.close();

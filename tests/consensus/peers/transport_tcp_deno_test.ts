@@ -127,7 +127,7 @@ Deno.test("TcpTransport does not take a proof a second time", async () => {
     sent.push(body.slice());
     return send(body);
   };
-  const greeter = new PeerGreeter({ secret, versionMax: 4 });
+  const greeter = new PeerGreeter({ secret, versionMax: 20 });
   await greeter.dial(connection, { nodeId: 0, clusterId: "" }, { purpose: "ask" });
   connection.close();
   equal(sent.length, 2);
@@ -195,7 +195,7 @@ Deno.test("TcpTransport closes a peer that sends garbage once it is known", asyn
   const b = await tcpNode(2);
   b.transport.setPeers([{ nodeId: 1, address: "127.0.0.1:1" }]);
   const { stream, connection } = await strange(b.transport.address);
-  await new PeerGreeter({ secret, versionMax: 4 })
+  await new PeerGreeter({ secret, versionMax: 20 })
     .dial(connection, { nodeId: 1, clusterId }, { purpose: "control" });
   await until(() => b.handler.up.has(1));
   await stream.write(framed(bytes("frame"), { checksum: 7 }));
@@ -256,7 +256,7 @@ Deno.test("what waits for a peer that does not read is bounded, and others go on
   ]);
   c.transport.setPeers([{ nodeId: 2, address: b.transport.address }]);
   const { connection } = await strange(b.transport.address);
-  await new PeerGreeter({ secret, versionMax: 4 })
+  await new PeerGreeter({ secret, versionMax: 20 })
     .dial(connection, { nodeId: 1, clusterId }, { purpose: "control" });
   await until(() => b.handler.up.has(1) && b.handler.up.has(3));
   const frame = new Uint8Array(262_144);
@@ -291,8 +291,8 @@ function hello(): Uint8Array {
     nodeId: 0,
     clusterId: "",
     purpose: "ask",
-    versionMin: 3,
-    versionMax: 4,
+    versionMin: 19,
+    versionMax: 20,
     nonce: randomBytes(32),
   });
 }

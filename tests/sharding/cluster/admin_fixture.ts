@@ -140,8 +140,6 @@ export class FakeChannel {
   /** Why members are not connected. */
   failure: string | undefined;
   readonly connected = new Set<NodeId>();
-  /** The versions of nodes that run an older program. */
-  readonly protocols = new Map<NodeId, number>();
   readonly asked: AskedCall[] = [];
   answer: (call: AskedCall) => unknown = () => ({});
   answerAt: (address: string, kind: string, body: unknown) => unknown = () => undefined;
@@ -163,7 +161,7 @@ export class FakeChannel {
   }
 
   protocolOf(nodeId: NodeId): number {
-    return this.connected.has(nodeId) ? this.protocols.get(nodeId) ?? protocolVersionMax : 0;
+    return this.connected.has(nodeId) ? protocolVersionMax : 0;
   }
 
   setPeers(peers: FakeChannel["peers"]): void {

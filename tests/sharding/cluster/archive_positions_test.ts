@@ -52,12 +52,8 @@ Deno.test("ArchivePositions lets nothing go before it knows what the meta group 
   await positions.stop();
 });
 
-Deno.test("ArchivePositions needs no answer on a leader with a lease, or from an older program", async () => {
+Deno.test("ArchivePositions needs no answer on a leader with a lease", () => {
   const leading = member(() => new Promise(() => {}));
   leading.group.isLeader = true;
   equal(leading.positions.version, Infinity);
-  const older = member(() => Promise.reject(new PeerCallError("not_implemented", "No handler")));
-  await older.scheduler.run(1);
-  equal(older.positions.version, Infinity);
-  await older.positions.stop();
 });

@@ -70,14 +70,14 @@ Deno.test("admit() waits while this node sends another shard to a node that take
   deepEqual(await admitted(), [4]);
 });
 
-Deno.test("isNewest() does without the answer of an older program only before a placement", async () => {
+Deno.test("isNewest() is false without an answer of the leader", async () => {
   const plain = await FakeCluster.open(undefined, { shardCount: 2 });
-  for (const [cluster, wanted] of [[plain, true], [(await open()).cluster, false]] as const) {
+  for (const cluster of [plain, (await open()).cluster]) {
     cluster.meta.ledBy(2);
     cluster.channel.answer = () => {
       throw new PeerCallError("not_implemented", "Cannot answer: planted");
     };
-    equal(await isNewest(cluster.parts, cluster.machine.state), wanted);
+    equal(await isNewest(cluster.parts, cluster.machine.state), false);
   }
 });
 

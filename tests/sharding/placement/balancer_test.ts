@@ -72,10 +72,10 @@ Deno.test("Balancer splits the largest shard above the size, a minute into its t
   deepEqual(cluster.proposed, [], "one job at a time");
 });
 
-Deno.test("Balancer splits nothing that is small, without a setting, or beside an older program", async () => {
+Deno.test("Balancer splits nothing that is small, without a setting, or while a member is down", async () => {
   for (const splitSizeBytes of [201, 0, 100]) {
     const cluster = await plainCluster({ splitSizeBytes });
-    if (splitSizeBytes === 100) cluster.channel.protocols.set(3, 8);
+    if (splitSizeBytes === 100) cluster.channel.connected.delete(3);
     const lookAfter = await balancerOf(cluster, viewsOf(["n1", 9_000, 200], ["n2", 0]));
     await lookAfter(60_000);
     deepEqual(cluster.proposed, [], `${splitSizeBytes}`);

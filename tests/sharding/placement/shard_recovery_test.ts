@@ -144,7 +144,7 @@ Deno.test("giveUp() is refused while all nodes hold all shards", async () => {
   equal(told(await giveUp(cluster, ["c"])), "not_placed");
 });
 
-Deno.test("giveUp() is refused if a member runs an older version, or still reaches a lost one", async () => {
+Deno.test("giveUp() is refused if a member does not respond, or still reaches a lost one", async () => {
   const cluster = await placedCluster([[2, 3, 4], [1, 2, 3]]);
   const parts = { ...cluster.parts, dataGroups: [] };
   const run = () => runGiveUp(parts, { kind: "give_up", names: ["n4"] }, cluster.soon);
@@ -152,7 +152,7 @@ Deno.test("giveUp() is refused if a member runs an older version, or still reach
   cluster.channel.answer = () => {
     throw new PeerCallError("not_implemented", "Cannot answer");
   };
-  match(JSON.stringify(await run()), /member_missing.*n2 runs an older version/);
+  match(JSON.stringify(await run()), /member_missing.*n2 is unreachable/);
   cluster.channel.answer = () => ({ replicas: [], connectedIds: [4] });
   equal(told(await run()), "alive");
 });

@@ -195,12 +195,9 @@ Deno.test("A transfer moves the leaders of all shards, and says so for the keepe
   deepEqual([kind, node, groupId], ["transfer", "n2", 0]);
 });
 
-Deno.test("The leaders cannot be forced together beside an older member, or with placed shards", async () => {
+Deno.test("The leaders cannot be forced together with placed shards", async () => {
   const together = { kind: "set", settings: { leaderLayout: "together" } } as const;
   const cluster = await FakeCluster.open(undefined, { shardCount: 2 });
-  cluster.channel.protocols.set(2, 15);
-  equal(codeOf(await run(cluster, together)), "member_missing");
-  cluster.channel.protocols.clear();
   equal((await run(cluster, together)).isDone, true);
   equal(codeOf(await run(await placedCluster([[1, 2], [1, 4]]), together)), "invalid");
 });

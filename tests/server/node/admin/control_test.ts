@@ -27,7 +27,9 @@ async function begun(cluster: FakeCluster): Promise<ClusterControl> {
 async function joins(cluster: FakeCluster, who = introduction("x")): Promise<MembershipGrant> {
   const handler = cluster.channel.askHandlers.get("join");
   ok(handler !== undefined);
-  return unpackBody(await cluster.scheduler.until(handler(packBody(who))));
+  return unpackBody(
+    await cluster.scheduler.until(handler(packBody({ ...who, protocolVersion: 20 }))),
+  );
 }
 
 function eventsOf(cluster: FakeCluster) {
@@ -238,7 +240,7 @@ Deno.test("ClusterControl passes on who wants to join to the meta leader", async
     return call;
   };
   const answer = await cluster.scheduler.until(joins(cluster));
-  const question = { ...introduction("x"), protocolVersion: 0 };
+  const question = { ...introduction("x"), protocolVersion: 20 };
   deepEqual(answer as unknown, { target: 2, kind: "join", groupId: 1, question });
   await control.stop();
 });

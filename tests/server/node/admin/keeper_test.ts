@@ -464,18 +464,6 @@ Deno.test("ClusterKeeper gathers the shards on the oracle's node, once that has 
   await keeper.stop();
 });
 
-Deno.test("ClusterKeeper spreads leaders beside an older member, and moves none beside an unknown one", async () => {
-  for (const [isConnected, expected] of [[true, ["1: transfer to 2"]], [false, []]] as const) {
-    const cluster = await FakeCluster.open(undefined, { shardCount: 2 });
-    cluster.meta.ledBy(2);
-    cluster.channel.protocols.set(3, 15);
-    if (!isConnected) cluster.channel.connected.delete(3);
-    const keeper = await kept(cluster, 10_000);
-    deepEqual(moves(cluster), expected);
-    await keeper.stop();
-  }
-});
-
 Deno.test("ClusterKeeper moves the oracle off a witness, beside which no shard can be led", async () => {
   const members = [member(1, { role: "witness" }), member(2), member(3)];
   const cluster = await FakeCluster.open(members, { shardCount: 2 });
@@ -567,15 +555,12 @@ Deno.test("ClusterKeeper has a placed shard led by one of its nodes that leads l
   await keeper.stop();
 });
 
-Deno.test("ClusterKeeper spreads leaders by the older rule while a voter speaks protocol 13", async () => {
-  for (const [protocol, expected] of [[13, []], [14, ["0: transfer to 2"]]] as const) {
-    const cluster = await placedCluster([[1, 2], [2, 3], [1]]);
-    cluster.shards[1].ledBy(2);
-    cluster.channel.protocols.set(2, protocol);
-    const keeper = await kept(cluster, 10_000);
-    deepEqual(moves(cluster), expected);
-    await keeper.stop();
-  }
+Deno.test("ClusterKeeper spreads leaders through a chain of transfers", async () => {
+  const cluster = await placedCluster([[1, 2], [2, 3], [1]]);
+  cluster.shards[1].ledBy(2);
+  const keeper = await kept(cluster, 10_000);
+  deepEqual(moves(cluster), ["0: transfer to 2"]);
+  await keeper.stop();
 });
 
 Deno.test("ClusterKeeper has the balancer look on the leader of the meta group only", async () => {

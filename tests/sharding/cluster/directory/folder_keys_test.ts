@@ -3,7 +3,7 @@ import {
   checkFolderKeys,
   openFolderKeys,
 } from "../../../../sharding/cluster/directory/folder_keys.ts";
-import { writeText } from "../../../../sharding/cluster/directory/identity.ts";
+import { isPlainFolder, writeText } from "../../../../sharding/cluster/directory/identity.ts";
 import { checkDataFolder } from "../../../../server/node/lifecycle.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { filesOf } from "../../../compat/write_folder.ts";
@@ -14,9 +14,6 @@ import { dataDirectory, TestNode } from "../../../support/sharding/test_node.ts"
 
 const options = { log: { segmentSizeBytes: 65_536, logSizeBytesMax: 1_048_576 } };
 const open = (disk: MemoryDisk) => TestNode.openOn(disk, { options });
-const formatOf = (disk: MemoryDisk) =>
-  JSON.parse(atob(filesOf(disk, dataDirectory)[`${dataDirectory}/NODE`])).format;
-
 /** Returns a disk with one table. */
 async function written(...ids: string[]): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
@@ -36,9 +33,9 @@ async function restart(disk: MemoryDisk, work?: (test: TestNode) => Promise<void
   await work?.(test);
 }
 
-Deno.test("openFolderKeys() raises the format of a plain folder before it encrypts, and empties its scratch", async () => {
+Deno.test("openFolderKeys() marks a plain folder before it encrypts, and empties its scratch", async () => {
   const disk = await written();
-  equal(formatOf(disk), 3);
+  equal(isPlainFolder(disk, dataDirectory), true);
   disk.createDirectory(`${dataDirectory}/standby`);
   await writeText(disk, {
     directory: `${dataDirectory}/standby`,
@@ -58,7 +55,7 @@ Deno.test("openFolderKeys() raises the format of a plain folder before it encryp
     deepEqual(Object.keys(test.node.encryption().bytesByKeyId), ["old"]);
     equal(await test.text("secretKey"), "secretValue");
   });
-  deepEqual([created[0], formatOf(disk)], [`${dataDirectory}/NODE.new`, 7]);
+  deepEqual([created[0], isPlainFolder(disk, dataDirectory)], [`${dataDirectory}/NODE.new`, false]);
   const files = Object.entries(filesOf(disk, dataDirectory));
   deepEqual(files.filter(([, text]) => atob(text).includes("secret")), []);
 });

@@ -208,22 +208,24 @@ Deno.test("MetaMachine refuses a file of another format", async () => {
   await rejects(open(disk), { code: "unsupported_format" });
 });
 
-Deno.test("MetaMachine writes a format that older programs refuse once there was a token", async () => {
+Deno.test("MetaMachine names the cluster version in its format, which older releases refuse", async () => {
   const disk = await emptyDisk();
   const machine = await open(disk);
   const formatAfter = async (command: MetaCommand) => {
     apply(machine, command);
     await machine.flush();
-    const head = new Uint8Array(11);
+    const head = new Uint8Array(28);
     const file = disk.open(path, "read");
     file.readSync(head, 0);
     file.close();
     return new TextDecoder().decode(head);
   };
-  equal(await formatAfter(create), '{"format":1');
+  equal(await formatAfter(create), '{"format":"peer protocol 19"');
+  const memberIds = machine.state.members.map(({ nodeId }) => nodeId);
+  await formatAfter({ kind: "finalize", protocol: 20, memberIds });
   const token = { id: "a", name: "a", rights: [], digest: "", makers: [], tenant: "a" };
   const change = { step: "create", token: { ...token, createdAtMicros: 0 } } as const;
-  equal(await formatAfter({ kind: "access", change }), '{"format":2');
+  equal(await formatAfter({ kind: "access", change }), '{"format":"peer protocol 20"');
   equal((await open(disk)).state.access?.isClosed, true);
 });
 
