@@ -173,7 +173,6 @@ spec:
                 [ -n "$ANKYLO_ZONE" ] || [ ! -f "$file" ] || read -r ANKYLO_ZONE <"$file" || true
               done
               [ -z "$ANKYLO_ZONE" ] || echo "$ANKYLO_ZONE" >/data/zone || true
-              unset ANKYLO_TLS_CA # Only the CLI uses it.
               case $POD_IPS in
                 *:*) ANKYLO_LISTEN=[::]:4512 ;;
               esac

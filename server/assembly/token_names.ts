@@ -4,6 +4,7 @@
  * @module
  */
 import { TokenNaming } from "../access/token_naming.ts";
+import { namingSecretsOf } from "../legacy/token_ids.ts";
 import type { Node } from "../node/lifecycle.ts";
 import type { Host } from "./host.ts";
 import type { AssembleOptions } from "./options.ts";
@@ -23,13 +24,6 @@ export function startTokenNaming(
   { host, peers, node, onChange }: NamingInputs,
 ): TokenNaming {
   const { clock, logger, disk, dataDirectory } = host;
-  if (credentials.legacyClusterSecret !== undefined) {
-    const advice =
-      "the file is UTF-16 or has several CRLF lines; unless all members have an identical " +
-      "file, they need peer protocol 14 and a name for each token in --access-token-file";
-    logger.log("warn", "cluster_secret_encoding", { advice });
-  }
-  const { clusterSecret, legacyClusterSecret, previousClusterSecret: previous } = credentials;
   return new TokenNaming({
     node,
     clock,
@@ -38,8 +32,7 @@ export function startTokenNaming(
     dataDirectory,
     electionTimeoutMs: config.number("electionTimeout"),
     // A node that refuses members has no cluster secret.
-    secret: peers.refusesMembers ? node.nonce : legacyClusterSecret ?? clusterSecret,
-    previousSecret: peers.refusesMembers ? undefined : previous?.legacySecret ?? previous?.secret,
+    ...peers.refusesMembers ? { secret: node.nonce } : namingSecretsOf(credentials),
     onChange,
   });
 }

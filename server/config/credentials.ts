@@ -24,13 +24,6 @@ export interface AccessToken {
   readonly token: string;
 }
 
-/** The content of a cluster secret file. */
-export interface ClusterSecret {
-  readonly secret: string;
-  /** See {@linkcode Credentials.legacyClusterSecret}. */
-  readonly legacySecret?: string;
-}
-
 /** The secrets of a node. */
 export interface Credentials {
   /** Without tokens the API is open. */
@@ -41,10 +34,10 @@ export interface Credentials {
     | undefined;
   /** Shared by all members of the cluster; may be empty. */
   readonly clusterSecret: string;
-  /** Set if earlier releases read another secret from the file, because they decoded it as UTF-8 and kept CRLF. */
-  readonly legacyClusterSecret?: string;
   /** Set while the cluster secret is being rotated. */
-  readonly previousClusterSecret?: ClusterSecret;
+  readonly previousClusterSecret?: { readonly secret: string };
+  /** The bytes of both files, which may be pipes that cannot be read again. */
+  readonly secretFiles?: { readonly current: Uint8Array; readonly previous?: Uint8Array };
   /** Set if the connections between nodes use TLS. */
   readonly peerTls:
     | { readonly cert: string; readonly key: string; readonly ca: string }
@@ -107,38 +100,27 @@ export function readTokens(config: ServerConfig): AccessToken[] {
 
 function readClusterSecret(
   config: ServerConfig,
-): Pick<Credentials, "clusterSecret" | "legacyClusterSecret" | "previousClusterSecret"> {
+): Pick<Credentials, "clusterSecret" | "previousClusterSecret" | "secretFiles"> {
   if (config.text("clusterSecretFile") === undefined) return { clusterSecret: "" };
-  const name = "clusterSecretFile";
-  const { secret, legacySecret } = parseClusterSecret(config, name, readBytes(config, name));
-  const previous = readPreviousSecret(config);
-  return {
-    clusterSecret: secret,
-    ...legacySecret !== undefined && { legacyClusterSecret: legacySecret },
-    ...previous !== undefined && { previousClusterSecret: previous },
-  };
+  const current = readBytes(config, "clusterSecretFile");
+  const clusterSecret = parseClusterSecret(config, "clusterSecretFile", current);
+  const previous = readPreviousSecretFile(config);
+  if (previous === undefined) return { clusterSecret, secretFiles: { current } };
+  const secret = parseClusterSecret(config, "previousClusterSecretFile", previous);
+  return { clusterSecret, previousClusterSecret: { secret }, secretFiles: { current, previous } };
 }
 
-/** The file may be absent, so that the setting can stay in place between rotations. */
-function readPreviousSecret(config: ServerConfig): ClusterSecret | undefined {
+/** The file may be absent or empty, so that the setting can stay in place between rotations. */
+function readPreviousSecretFile(config: ServerConfig): Uint8Array | undefined {
   const name = "previousClusterSecretFile";
   if (config.text(name) === undefined) return undefined;
   const bytes = readBytes(config, name, { isOptional: true });
-  return decodeTextFile(bytes).trim() === "" ? undefined : parseClusterSecret(config, name, bytes);
+  return decodeTextFile(bytes).trim() === "" ? undefined : bytes;
 }
 
-function parseClusterSecret(
-  config: ServerConfig,
-  name: SettingName,
-  bytes: Uint8Array,
-): ClusterSecret {
+function parseClusterSecret(config: ServerConfig, name: SettingName, bytes: Uint8Array): string {
   const secret = decodeTextFile(bytes).replaceAll("\r\n", "\n").trim();
-  const legacy = new TextDecoder().decode(bytes).trim();
-  if (secret.length >= secretLengthMin) {
-    return { secret, ...legacy !== secret && { legacySecret: legacy } };
-  }
-  // Earlier releases counted each UTF-16 character twice, and their nodes must still start.
-  if (legacy.length >= secretLengthMin) return { secret: legacy };
+  if (secret.length >= secretLengthMin) return secret;
   const found = `the secret has ${secret.length} characters but needs at least ` +
     `${secretLengthMin}; generate one with: openssl rand -hex 32`;
   throw refuse(config, name, found);

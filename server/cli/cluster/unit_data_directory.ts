@@ -1,15 +1,14 @@
 /**
  * Chooses between the systemd unit's data directory and that of the configuration file.
  *
- * The unit sets `ANKYLO_DATA_DIR`, which drop-ins and older releases rely on, and marks that value as a mere default
+ * The unit sets `ANKYLO_DATA_DIR`, which drop-ins rely on, and marks that value as a mere default
  * by repeating it in `ANKYLO_DEFAULT_DATA_DIR`. Units up to 0.5.0 overrode the file, so a node's data may be in the
- * default directory although its file names another.
+ * default directory although its file names another. That is an error, since the node would start empty.
  *
  * @module
  */
 import { existsSync, statSync } from "node:fs";
-import { type ConfigSources, readConfig, refuse, ServerConfig } from "../../config/config.ts";
-import { isSetting } from "../../config/settings.ts";
+import { type ConfigSources, readConfig, refuse, type ServerConfig } from "../../config/config.ts";
 
 /** Like `readConfig`, but the file's `dataDir` replaces an unused default. @throws {ConfigError} */
 export function readUnitConfig(sources: ConfigSources): ServerConfig {
@@ -29,14 +28,9 @@ export function readUnitConfig(sources: ConfigSources): ServerConfig {
       `remove dataDir to use that data, or move ${unitDirectory} away`;
     throw refuse(configured, "dataDir", reason);
   }
-  const notice = `dataDir=${directory} (${configured.source("dataDir")}) is ignored, because the ` +
-    `node's data is in ${unitDirectory}; stop the node and move the data, or remove the setting`;
-  return new ServerConfig(
-    new Map(config.settings.map((setting) => [
-      setting.field.name,
-      isSetting(setting.field, "dataDir") ? { ...setting, notice } : setting,
-    ])),
-  );
+  const reason = `the node's data is in ${unitDirectory}; ` +
+    `remove dataDir to use it there, or move its contents to ${directory}`;
+  throw refuse(configured, "dataDir", reason);
 }
 
 /** A directory that has lost some of its files counts too. One that the process cannot read was never its own. */

@@ -1,4 +1,4 @@
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, equal, match, throws } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { readServeConfig } from "../../../server/cli/cluster/serve_run.ts";
 import { readConfig } from "../../../server/config/config.ts";
@@ -34,28 +34,26 @@ Deno.test("configuration, token, secret and key files load as Windows saves them
     const file = { dataDir: "Köln", accessTokenFile: save("a:b"), clusterSecretFile: save(secret) };
     const config = readServeConfig({ config: save(JSON.stringify(file, null, 2)) }, fakeIo().io);
     equal(config.text("dataDir"), "Köln");
-    const { tokens, clusterSecret, legacyClusterSecret } = readCredentials(config);
+    const { tokens, clusterSecret } = readCredentials(config);
     deepEqual([tokens, clusterSecret], [[{ name: "a", token: "b" }], secret]);
-    equal(legacyClusterSecret, Deno.readTextFileSync(file.clusterSecretFile).trim());
     deepEqual(readKeyFile(save(`k1:${"07".repeat(32)}`)), [{
       id: "k1",
       bytes: new Uint8Array(32).fill(7),
     }]);
   }));
 
-Deno.test("a short UTF-16 secret and a binary secret keep the value of earlier releases", () =>
+Deno.test("a cluster secret needs 16 characters in every encoding", () =>
+  withEachEncoding((save) => {
+    const config = readConfig({ flags: { clusterSecretFile: save("ten-letter") } });
+    throws(() => readCredentials(config), { code: "invalid_config", message: /has 10 characters/ });
+  }));
+
+Deno.test("a binary cluster secret is read as UTF-8", () =>
   withFolder(async (folder) => {
     const clusterSecretFile = `${folder}/secret`;
-    for (
-      const bytes of [
-        encoders[1]("ten-letter"),
-        Uint8Array.from({ length: 64 }, (_, at) => at * 37),
-      ]
-    ) {
-      await Deno.writeFile(clusterSecretFile, bytes);
-      const { clusterSecret } = readCredentials(readConfig({ flags: { clusterSecretFile } }));
-      equal(clusterSecret, Deno.readTextFileSync(clusterSecretFile).trim());
-    }
+    await Deno.writeFile(clusterSecretFile, Uint8Array.from({ length: 64 }, (_, at) => at * 37));
+    const { clusterSecret } = readCredentials(readConfig({ flags: { clusterSecretFile } }));
+    equal(clusterSecret, Deno.readTextFileSync(clusterSecretFile).trim());
   }));
 
 Deno.test("certificates load as Windows saves them", { ignore: !hasOpenssl }, async () => {

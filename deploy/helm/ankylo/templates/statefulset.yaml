@@ -88,7 +88,6 @@ args:
       [ -n "$ANKYLO_ZONE" ] || [ ! -f "$file" ] || read -r ANKYLO_ZONE <"$file" || true
     done
     [ -z "$ANKYLO_ZONE" ] || echo "$ANKYLO_ZONE" >/data/zone || true
-    unset ANKYLO_TLS_CA # Only the CLI uses it.
     case $POD_IPS in
       *:*) ANKYLO_LISTEN=[::]:4512{{ if .Values.etcd.enabled }} ANKYLO_ETCD_LISTEN=[::]:2379{{ end }} ;;
     esac

@@ -1,4 +1,4 @@
-import { equal, match, throws } from "node:assert/strict";
+import { equal, throws } from "node:assert/strict";
 import { readUnitConfig } from "../../../../server/cli/cluster/unit_data_directory.ts";
 import type { ServerConfig } from "../../../../server/config/config.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
@@ -15,8 +15,6 @@ Deno.test("dataDir replaces the unit's directory, but never abandons data there"
       const file = { path: "node.json", text: JSON.stringify({ dataDir }) };
       return readUnitConfig({ flags, file, environment: (name) => all[name] });
     };
-    const noticeOf = ({ settings }: ServerConfig): string =>
-      settings.find(({ field }) => field.name === "dataDir")?.notice ?? "";
 
     await Deno.mkdir(`${unit}/lost+found`, { recursive: true });
     equal(read().word("dataDir"), unit);
@@ -27,10 +25,10 @@ Deno.test("dataDir replaces the unit's directory, but never abandons data there"
     equal(read(other, olderUnit).word("dataDir"), unit);
 
     await Deno.mkdir(`${unit}/groups`);
-    equal(read(other).word("dataDir"), unit);
-    match(noticeOf(read(other)), /other .*is ignored/);
+    throws(() => read(other), { code: "invalid_config", message: /data is in .*unit; .*other$/ });
+    equal(read(other, { flags: { dataDir: unit } }).word("dataDir"), unit);
     await Deno.symlink(unit, link);
-    equal(noticeOf(read(link)), "");
+    equal(read(link).word("dataDir"), unit);
 
     await Deno.mkdir(`${other}/groups`, { recursive: true });
     throws(() => read(other), { code: "invalid_config", message: /has data too/ });

@@ -68,27 +68,29 @@ Deno.test("an ambiguous setting is refused with its cause", () => {
   }
 });
 
-Deno.test("serve and check resolve paths in the caller's directory, and still find files in the checkout", () =>
+Deno.test("serve and check resolve paths in the caller's directory, and refuse one that the checkout has", () =>
   withFolder(async (folder) => {
     const given = { environment: { ANKYLO_CALLER_FOLDER: folder } };
     await Deno.writeTextFile(`${folder}/c.json`, '{"archive":"bk","archiveKeyFile":"none"}');
-    const { io, outcome } = fakeIo(given);
+    const { io } = fakeIo(given);
     const config = readServeConfig(
-      { config: "c.json", dataDir: "d", accessTokenFile: "LICENSE" },
+      { config: "c.json", dataDir: "d", accessTokenFile: "t" },
       io,
     );
     deepEqual(
       ["dataDir", "archive", "archiveKeyFile", "accessTokenFile"].map((name) => config.text(name)),
-      [`${folder}/d`, `file://${folder}/bk`, "none", "LICENSE"],
+      [`${folder}/d`, `file://${folder}/bk`, "none", `${folder}/t`],
     );
-    ok(outcome(0).stderr.includes(resolve("LICENSE")));
+    const refused = await cli(["serve", "--print-config", "--access-token-file", "LICENSE"], given);
+    equal(refused.exitCode, 2);
+    for (const path of [resolve("LICENSE"), `${folder}/LICENSE`]) ok(refused.stderr.includes(path));
     for (const flags of [[], ["--indexes"]]) {
       const { stdout, stderr } = await cli(["check", "--data-dir", "d", ...flags], given);
       ok((stdout + stderr).includes(`${folder}/d`), stdout + stderr);
     }
   }));
 
-Deno.test("serve keeps a data directory that earlier releases opened, and names any other", () =>
+Deno.test("serve and check refuse a data directory that earlier releases opened, and serve names any other", () =>
   withFolder(async (folder) => {
     const caller = `${folder}/caller${Deno.cwd()}`;
     const { io, outcome } = fakeIo({
@@ -99,11 +101,18 @@ Deno.test("serve keeps a data directory that earlier releases opened, and names 
     match(outcome(0).stderr, /ANKYLO_CONFIG is empty[^]*data directory is .*caller.*storage/);
     readServeConfig({}, io);
     match(outcome(0).stderr, /ANKYLO_DATA_DIR is empty/);
-    equal(opened(relative(".", folder)), folder);
+    const old = relative(".", folder);
+    const refusal = { code: "invalid_config", message: /absolute path/ };
+    throws(() => opened(old), refusal);
     for (const name of ["LOCK", "NODE"]) {
       await Deno.writeTextFile(`${folder}/${name}`, "");
-      equal(opened(relative(".", folder)), folder);
+      throws(() => opened(old), refusal);
     }
+    equal(opened(folder), folder);
+    const checked = await cli(["check", "--data-dir", old], {
+      environment: { ANKYLO_CALLER_FOLDER: caller },
+    });
+    match(checked.stderr, /^ankylo: invalid_config: .*absolute path/);
   }));
 
 Deno.test("a node accepts typed forms and long TTLs, and its absence is reported briefly", async () => {
