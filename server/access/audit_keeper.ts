@@ -102,7 +102,7 @@ export class SealKeeper {
     this.#keeping = this.#keep(askMsMax).finally(() => this.#keeping = undefined);
   }
 
-  /** Never rejects. While a member is older the cluster refuses, and is asked again. */
+  /** Never rejects. After a refusal, the cluster is asked again. */
   async #keep(timeoutMs: number): Promise<void> {
     const { cluster, clock, logger } = this.#context;
     const { nodeName: node, nodeId } = this.#place;
@@ -123,16 +123,13 @@ export class SealKeeper {
         { kind: "access", change: { step: "seal", seal, after: kept?.digest, isBroken } },
         { deadlineMs: clock.monotonicMs() + timeoutMs },
       );
-      // The first seal waits for older and unreachable members.
-      const isFailure = !outcome.isDone && outcome.code !== "member_missing";
-      this.#failure = isFailure ? outcome.reason : undefined;
+      this.#failure = outcome.isDone ? undefined : outcome.reason;
       if (outcome.isDone) return;
       logger.log("debug", "seal_not_kept", { reason: outcome.reason });
     } catch (error) {
       this.#failure = errorText(error);
       logger.log("debug", "seal_not_kept", { reason: String(error) });
     }
-    if (this.#failure === undefined) return this.#plan();
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#plan(retryMs);

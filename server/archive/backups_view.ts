@@ -39,7 +39,7 @@ export type BackupView = PastView["backups"][number];
 /** An archive: the cluster's timeline, or else the newest, and all others. */
 export interface BackupsView extends PastView {
   readonly target: string;
-  /** The complete URL, for `--from`. Nodes of older releases do not send it. */
+  /** The complete URL, for `--from`. */
   readonly url?: string;
   /** The other timelines, newest first. */
   readonly older: readonly PastView[];

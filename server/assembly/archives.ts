@@ -5,12 +5,11 @@
  */
 import { ignoring, noKeyId, ServingClock } from "../../storage/env/mod.ts";
 import { openStore, type StoreAccess } from "../archive/open_store.ts";
-import { type ArchiveSetup, archiveWarnings } from "../config/archive_settings.ts";
+import { type ArchiveSetup, checkTargets } from "../config/archive_settings.ts";
 import { ConfigError, type ServerConfig } from "../config/config.ts";
 import { permissionAdvice } from "../config/permission_advice.ts";
 import type { ArchiveTarget, FollowedArchive } from "../node/mod.ts";
-import type { Host } from "./host.ts";
-import { type AssembleOptions, isMainThread } from "./options.ts";
+import type { AssembleOptions } from "./options.ts";
 
 /** An archive's settings with its open store. */
 export type ConfiguredArchive = ArchiveTarget & ArchiveSetup;
@@ -18,15 +17,10 @@ export type ConfiguredArchive = ArchiveTarget & ArchiveSetup;
 /** Opens every `--archive`. @throws {ArchiveError} @throws {ConfigError} */
 export function openArchives(
   options: AssembleOptions,
-  { clock, logger }: Host,
 ): readonly ConfiguredArchive[] {
   const { config } = options;
   const archives = options.archives.map((archive) => openArchive(archive, config));
-  if (isMainThread(options)) {
-    for (const reason of archiveWarnings(archives, clock.wallMicros() / 1_000)) {
-      logger.log("warn", "setting_ignored", { setting: "archive", reason });
-    }
-  }
+  checkTargets(archives);
   return archives;
 }
 

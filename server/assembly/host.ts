@@ -42,10 +42,7 @@ export function openHost(options: AssembleOptions): Host {
   });
   const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
   const dataDirectory = config.word("dataDir");
-  // Only a new node refuses to start because of its backup schedules.
-  if (isMainThread(options) && !disk.exists(`${dataDirectory}/NODE`)) {
-    checkSchedules(config, clock.wallMicros() / 1_000);
-  }
+  if (isMainThread(options)) checkSchedules(config, clock.wallMicros() / 1_000);
   return { clock, logger, disk, dataDirectory };
 }
 

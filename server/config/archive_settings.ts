@@ -83,31 +83,24 @@ export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
 }
 
 /**
- * Describes the archive settings that have no effect. They are not errors, because earlier releases started with them.
- *
- * @param archives With their complete URLs, and the names by which the cluster knows them.
- */
-export function archiveWarnings(
-  archives: readonly (ArchiveSetup & { readonly target: string })[],
-  nowMs: number,
-): string[] {
-  const usedUrls = new Map(archives.map(({ target, url }) => [target, url]));
-  return archives.flatMap(({ target, url, flags, urlParameters }) => {
-    const used = usedUrls.get(target);
-    if (used !== url) {
-      return `nothing is archived to ${url}: ${used} has the same bucket and prefix, and only the last one is used; ` +
-        "give the unused archive another prefix";
-    }
-    return impossibleJobs({ ...flags, ...urlParameters }, nowMs)
-      .map((name) => `the ${name} schedule of ${target} ${neverOccurs}`);
-  });
-}
-
-/**
- * Refuses a schedule that never occurs. Only for a new data folder: an upgraded node must still start.
+ * Refuses different URLs that the cluster would know by one name, because only one of them would get any data.
  *
  * @throws {ConfigError} `invalid_config`.
  */
+export function checkTargets(
+  archives: readonly { readonly target: string; readonly url: string }[],
+): void {
+  for (const { target, url } of archives) {
+    if (archives.every((other) => other.target !== target || other.url === url)) continue;
+    throw new ConfigError(
+      "invalid_config",
+      `Cannot use --archive: two URLs name ${target}; remove the first, which has had no effect, ` +
+        "or give it another prefix",
+    );
+  }
+}
+
+/** Refuses a schedule that never occurs. @throws {ConfigError} `invalid_config`. */
 export function checkSchedules(config: ServerConfig, nowMs: number): void {
   for (const job of impossibleJobs(readArchiveSettings(config).flags, nowMs)) {
     throw refuse(config, scheduleSettings[job], `the schedule ${neverOccurs}`);

@@ -5,8 +5,7 @@
  * Records belong to a token's name, which a successor may assign differently. The header therefore consists of the
  * cluster's scope and a checksum of that name.
  *
- * A client that knows no scope sends `Prefer: retry-scope` instead. Older releases ignore that, and already allow it
- * in cross-origin requests.
+ * A client that knows no scope sends `Prefer: retry-scope` instead.
  *
  * A client checks the role of a 428 before it adopts the scope, but adopts that of a 5xx at once. A rehearsal therefore
  * responds with 428 to every other scope, and states its own in no other response.

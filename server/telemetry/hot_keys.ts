@@ -23,8 +23,8 @@ export interface HotNames {
   readonly keys: Rates;
   /** A prefix ends with the first "/" of a key or a range. */
   readonly prefixes: Rates;
-  /** Failed checks and conditions. Releases before 0.2.0 do not report them. */
-  readonly failedChecks?: Rates;
+  /** Failed checks and conditions. */
+  readonly failedChecks: Rates;
 }
 
 const gap = 10;

@@ -33,7 +33,7 @@ export interface Load {
   readonly putP99Ms: number | null;
   /** CPU time as a part of one core. */
   readonly cpuRatio: number;
-  /** Requests that failed during the step. Absent on older releases. */
+  /** Requests that failed during the step. */
   readonly failures?: FailureCounts;
 }
 

@@ -37,7 +37,6 @@ export interface SlowRequest {
   readonly status: number;
   readonly durationMs: number;
   readonly token: string | null;
-  /** Releases before 0.6.0 report none of these four. */
   readonly tokenName?: string | null;
   readonly operation?: string;
   readonly shape?: string;

@@ -108,6 +108,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/admission"],
   ["server/http"],
   ["server/access"],
+  ["server/legacy/token_ids.ts"],
   ["server/middleware"],
   ["server/forwarding"],
   ["server/pipeline"],

@@ -248,23 +248,30 @@ Deno.test("assemble() warns of settings that contradict the folder", async () =>
       "setting_ignored replicas",
       "setting_ignored follow",
     ]);
-    deepEqual(await warningsOf({ archive: `file://${folder}/own`, backupFull: "0 3 31 2 *" }), [
-      "setting_ignored archive",
-    ]);
   });
 });
 
-Deno.test("assemble() refuses a backup schedule that never occurs if the data folder is new", async () => {
+Deno.test("assemble() refuses archive settings that would have no effect, also with existing data", async () => {
   await withFolder(async (folder) => {
     const archive = `file://${folder}/archive`;
     const cases = [
       [{ backupFull: "0 3 31 2 *" }, /--backup-full.* never occurs/],
       [{ archive, backupIncremental: "0 3 30 2 *" }, /--backup-incremental.* never occurs/],
       [{ archive: `${archive}?drill=0+3+31+4,6+*` }, /--archive.* drill schedule never occurs/],
+      [
+        { archive: [1, 2].map((port) => `s3://a/p?endpoint=http://127.0.0.1:${port}`) },
+        /two URLs name s3:/,
+      ],
     ] as const;
-    // All cases share one folder: a refused start must leave it new.
+    const base = { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode };
+    const first = createServer({
+      config: readConfig({ flags: { ...base, backupFull: "0 0 29 2 *" } }),
+      parts: { logger: silentLogger },
+    });
+    await first.start();
+    await first.stop();
     for (const [given, message] of cases) {
-      const flags = { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode, ...given };
+      const flags = { ...base, ...given };
       const server = createServer({
         config: readConfig({ flags }),
         parts: { logger: silentLogger },

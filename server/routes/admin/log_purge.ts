@@ -41,7 +41,7 @@ export class LogPurge {
       clock.monotonicMs() + purgeMsMax + responseMsMax,
     );
     return members.flatMap(({ name }) => {
-      const { obstacle } = responses.get(name) ?? { obstacle: "no response, or an older release" };
+      const { obstacle } = responses.get(name) ?? { obstacle: "no response" };
       return obstacle === undefined ? [] : `${name}: ${obstacle}`;
     });
   }

@@ -77,10 +77,10 @@ const steps: Readonly<Record<string, (run: RootShell) => Promise<void>>> = {
     await checkOwners(run);
   },
 
-  async "data in the default directory outranks dataDir until it is moved"(run) {
+  async "data in the default directory stops a node with another dataDir until it is moved"(run) {
     await run(configure({ dataDir: "/srv/db" }));
-    await checkServes(run);
-    match(await run(showLog), /setting_adjusted.*\/srv\/db/);
+    await rejects(run("systemctl restart ankylo"));
+    match(await run(showLog), /invalid_config.*\/srv\/db.*data is in \/var\/lib\/ankylo/);
     await run("systemctl stop ankylo; mv /var/lib/ankylo /srv/db");
     await checkServes(run);
     equal(await run("ls /var/lib/ankylo"), "");

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, throws } from "node:assert/strict";
-import { archiveWarnings, readArchives } from "../../../server/config/archive_settings.ts";
+import { readArchives } from "../../../server/config/archive_settings.ts";
 import { readConfig } from "../../../server/config/config.ts";
 import { defaultPolicy } from "../../../server/node/defaults.ts";
 
@@ -40,24 +40,6 @@ Deno.test("readArchives() keeps the commas of a cron list in a URL", () => {
   });
   deepEqual(archives.map(({ url }) => url), ["s3://a?endpoint=http%3A%2F%2Fs", "file:b"]);
   equal(archives[0].urlParameters?.incremental, "0 3,15 * * MON,WED");
-});
-
-Deno.test("Archive settings without an effect are accepted with a warning", () => {
-  const warningsOf = (flags: Record<string, unknown>): string =>
-    archiveWarnings(
-      read(flags).map((one) => ({ ...one, target: one.url.split("?")[0] })),
-      wednesdayMs,
-    ).join("\n");
-  equal(warningsOf({ archive: "file:a?full=0+0+29+2+*,file:b?full=never" }), "");
-  match(
-    warningsOf({ archive: "file:a", backupFull: "0 3 31 2 *" }),
-    /^the full .* never occurs.*$/,
-  );
-  match(warningsOf({ archive: "file:a?drill=0+3+31+4,6+*" }), /^the drill .* never occurs.*$/);
-  match(
-    warningsOf({ archive: "s3://a/p?endpoint=http://first,s3://a/p?endpoint=http://last" }),
-    /^nothing is archived to \S+first: \S+last has the same bucket and prefix.*$/,
-  );
 });
 
 const wrong: readonly (readonly [Record<string, unknown>, RegExp])[] = [
