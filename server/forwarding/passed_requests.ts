@@ -60,7 +60,6 @@ export class PassedRequest extends Request {
 type Head = readonly [string | number, ...unknown[]];
 
 const kind = "http";
-/** An older node refuses it, and finishes the request. */
 const cancelKind = "http_cancel";
 /** A larger body is sent in pieces. */
 const wholeSizeBytesMax = 262_144;
@@ -222,10 +221,6 @@ export class PassedRequests {
     // The other node was sent a name, and names the request in each answer.
     if (isNamed || status as number >= 400) headers.set("x-request-id", requestId);
     else headers.delete("x-request-id");
-    // An older node sends none.
-    if (exchange.request.method !== "PUT" && !headers.has("cache-control")) {
-      headers.set("cache-control", "no-cache");
-    }
     const init = { status: status as number, headers };
     if (bodyId !== 0) {
       const endsAtClosing = !headers.has("content-length");
@@ -258,12 +253,10 @@ export class PassedRequests {
     });
     request.auditRank = auditRank as number;
     const running = this.#running.getOrInsertComputed(source, () => new Map());
-    // An older node sends no id.
-    const key = requestId ?? cancelled;
-    running.set(key, cancelled);
+    running.set(requestId, cancelled);
     if (!this.#peers.isConnected(source)) cancelled.abort();
     const response = await Promise.try(() => this.#config.answer(request))
-      .finally(() => running.delete(key));
+      .finally(() => running.delete(requestId));
     const { status } = response;
     const answerHeaders = passedHeaders(response.headers);
     const sizeBytes = response.headers.get("content-length");

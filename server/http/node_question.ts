@@ -28,8 +28,7 @@ export class NodeQuestion<Question, Answer> {
     this.#kind = kind;
     this.#answer = answer;
     context.peers.handle(kind, async (_source, message) => {
-      // Nodes of older versions ask `hot` without a word.
-      const question = message.length === 0 ? null : JSON.parse(decoder.decode(message));
+      const question = JSON.parse(decoder.decode(message));
       return encoder.encode(JSON.stringify(await answer(question)));
     });
   }

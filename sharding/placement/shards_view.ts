@@ -13,18 +13,11 @@ import type { CopyView, Member, ShardState, ShardView } from "../cluster/state/m
 import { memberOfId } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, shardsOf } from "../cluster/parts.ts";
 import { keeps } from "../cluster/state/placement_state.ts";
-import {
-  dataGroupId,
-  idsOf,
-  kindOf,
-  shardIdOf,
-  type ShardRecord,
-} from "../cluster/state/shards_state.ts";
+import { idsOf, kindOf, shardIdOf, type ShardRecord } from "../cluster/state/shards_state.ts";
 
 /** The copy of one shard, as its node knows it. */
 export interface CopyReport {
-  /** Older versions tell the first shards in order, without it. */
-  readonly groupId?: number;
+  readonly groupId: number;
   /** The leader of the shard, if known, and its term. */
   readonly leaderId?: NodeId;
   readonly term: number;
@@ -83,7 +76,7 @@ export async function shardsView(
     zone,
     isAlive: nodeId === identity.nodeId || channel.isConnected(nodeId),
     copies: new Map(
-      (await copiesAt(nodeId)).map((copy, place) => [copy.groupId ?? dataGroupId + place, copy]),
+      (await copiesAt(nodeId)).map((copy) => [copy.groupId, copy]),
     ),
   })));
   const { current, job, replicaCount = 0 } = shardsOf(parts);

@@ -193,7 +193,7 @@ Deno.test("Node.open() leaves a folder unchanged while a peer speaks protocol 2"
     cluster: { transport, join: "old", introduction },
     onFatal: (error) => fail(String(error)),
   });
-  await rejects(opening, { code: "refused", message: /no rolling upgrade .* Stop all nodes/ });
+  await rejects(opening, { code: "refused", message: /no rolling upgrade .* stop all nodes/ });
   deepEqual(filesOf(disk, dataDirectory), folder.files);
 });
 

@@ -15,7 +15,6 @@ const admission = twinOf("sharding/placement/admission");
 const keeper = twinOf("server/node/admin/keeper");
 const plan = { ...keeper, file: "server/node/admin/membership_plan.ts" };
 const placing = twinOf("sharding/placement/placement");
-const orders = twinOf("sharding/placement/placement_orders");
 const recovery = twinOf("sharding/placement/shard_recovery");
 const machines = twinOf("sharding/cluster/state/machines");
 const splitSize = twinOf("sharding/placement/split_size");

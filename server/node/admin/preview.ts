@@ -1,8 +1,7 @@
 /**
  * Predicts the outcome of `drain` and `remove`, with a warning for each failure point that they would create.
  *
- * It runs on the node that received the request, and changes nothing. A leader of an older release would ignore a
- * request for a dry run, and execute the command.
+ * It runs on the node that received the request, and changes nothing.
  *
  * @module
  */

@@ -34,11 +34,11 @@ export interface MovedMember {
   readonly address: string;
 }
 
-/** The answer. Older versions name no layout: it is the plain one. */
+/** The answer. */
 export interface MembersAnswer extends Partial<ShardLayout> {
   readonly clusterId: string;
   readonly members: readonly Member[];
-  /** The answering node, and members with another address than in the table. Absent in older versions. */
+  /** The answering node, and members with another address than in the table. */
   readonly moved?: readonly MovedMember[];
   /** The applied index of the table. Of two tables the newer one counts. */
   readonly index?: number;
