@@ -13,8 +13,8 @@ import { type Declaration, visibleIndexes } from "../../../sharding/shard/model/
 import { emptyCatalog, mergeCatalogChanges } from "../../../storage/mod.ts";
 
 const history: readonly Declaration[] = [
-  { action: "create_index", prefix: "a/", fields: "x", isUnique: true, isExact: false },
-  { action: "create_index", prefix: "b/", fields: "x", isUnique: false, isExact: false },
+  { action: "create_index", prefix: "a/", fields: "x", isUnique: true, legacyRules: "doubles" },
+  { action: "create_index", prefix: "b/", fields: "x", isUnique: false, legacyRules: "doubles" },
   { action: "set_partitions", prefix: "b/", unit: "day", keepMicros: 0 },
   { action: "drop", prefix: "b/1" },
   { action: "create_index", prefix: "c/", fields: "x", isUnique: true },
@@ -89,15 +89,15 @@ Deno.test("planReconciliation() rebuilds a plain index only if a shard has misse
 Deno.test("planReconciliation() rebuilds an index with the rules that it had", () => {
   const index = { action: "create_index", fields: "x.0", isUnique: true } as const;
   const reference = applied(shardAt(3, 0), [
-    { ...index, prefix: "a/", isExact: false },
-    { ...index, prefix: "b/", hasArrayPaths: false },
+    { ...index, prefix: "a/", legacyRules: "doubles" },
+    { ...index, prefix: "b/", legacyRules: "names" },
     { ...index, prefix: "c/" },
   ], 0);
   const stale = shardAt(2, 0);
   const basis = { referenceId: 3, version: 100, stale: [{ groupId: 2, lastVersion: 0 }] };
   const plan = planReconciliation([stale, reference], basis).map((step) => step.declaration);
   deepEqual(
-    applied(stale, plan, 100).catalog.indexes.map((one) => [one.isExact, one.hasArrayPaths]),
-    [[undefined, undefined], [true, undefined], [true, true]],
+    applied(stale, plan, 100).catalog.indexes.map((one) => one.legacyRules),
+    ["doubles", "names", undefined],
   );
 });
