@@ -19,7 +19,13 @@ Deno.test("openArchive() asks the cluster for its archive if no URL is given", a
   const targets = ["file:///b"];
   const answer = () =>
     Response.json({
-      archives: targets.map((target) => ({ target, past: "p-00000001", waiting: null, rpoMs: 0 })),
+      archives: targets.map((target) => ({
+        target,
+        url: target,
+        past: "p-00000001",
+        waiting: null,
+        rpoMs: 0,
+      })),
     });
   await withStub(answer, async (run, sent) => {
     // The stand-in tells its URL to verbs only.

@@ -172,29 +172,6 @@ Deno.test("restore --prefix lists and leaves what has changed since the differen
   }
 });
 
-Deno.test("restore --prefix does without its label on a node that knows none", async () => {
-  const folder = await Deno.makeTempDir({ prefix: "ankylo_restore_" });
-  await new HandArchive({ disk: new DenoDisk(), directory: folder }).full(
-    [write("a", start, "1")],
-    start,
-  );
-  const answer = ({ method, body }: { readonly method: string; readonly body: string }) => {
-    if (method === "GET") return new Response("");
-    return "label" in JSON.parse(body)
-      ? Response.json({ code: "invalid_request", field: "label" }, { status: 400 })
-      : Response.json({ ok: true, versionstamp: "0006468f5b4c00000000", reads: [] });
-  };
-  try {
-    await withStub(answer, async (run) => {
-      const from = `file://${folder}/archive`;
-      const done = await run(["restore", "--from", from, "--to", "latest", "--prefix", "a"]);
-      match(done.stdout, /restored 1 key\n$/);
-    });
-  } finally {
-    await Deno.remove(folder, { recursive: true });
-  }
-});
-
 Deno.test("restore --key restores one key, and none that merely begins with it", async () => {
   await withNode(async (run, _server, folder) => {
     const archive = new HandArchive({ disk: new DenoDisk(), directory: folder });

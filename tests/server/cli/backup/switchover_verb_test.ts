@@ -134,6 +134,10 @@ Deno.test("switchover rejects incomplete command lines", async () => {
 Deno.test("switchover names a server that is too old", async () => {
   await withStub(
     () => Response.json({ status: 404, code: "not_found" }, { status: 404 }),
-    async (run) => match((await run(["switchover", "--abort"])).stderr, /needs release 0\.3\.0/),
+    async (run) =>
+      match(
+        (await run(["switchover", "--abort"])).stderr,
+        /older_version: .*needs release 0\.6\.0/,
+      ),
   );
 });
