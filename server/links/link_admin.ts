@@ -69,7 +69,7 @@ export interface LinkView {
   readonly name: string;
   /** Undefined if the other cluster calls this one. */
   readonly url: string | undefined;
-  /** The certificates that it trusts, as PEM. Absent without any, and on older releases. */
+  /** The certificates that it trusts, as PEM. Absent without any. */
   readonly ca?: string;
   readonly prefixes: readonly string[];
   readonly direction: LinkDirection;
@@ -91,7 +91,7 @@ export interface LinkView {
   readonly clockAheadMicros: number | undefined;
   /** Number of lost writes under its prefixes. */
   readonly conflictCount: number;
-  /** Keys that differed in the last check. Absent if none did, and on older releases. */
+  /** Keys that differed in the last check. Absent if none did. */
   readonly differingCount?: number;
   /** Since the work on links came to its node. */
   readonly counts: {

@@ -62,7 +62,7 @@ export interface Definition {
   readonly direction: LinkDirection;
   readonly terms: Terms;
   readonly aheadMicros?: number;
-  /** Keys that differed in the last check that this side requested. Older releases pass it on unread. */
+  /** Keys that differed in the last check that this side requested. */
   readonly differingCount?: number;
   /** Nothing above it was given to the peer. It has no margin: commits that are lost could hide in one. */
   readonly givenAt: number;

@@ -36,7 +36,7 @@ import { pinForBackup } from "./tree_snapshots.ts";
 /** The writes of a span, or of its beginning. */
 export interface LogPart {
   readonly writes: readonly SegmentWrite[];
-  /** The idempotency records. Absent unless all were read; an older member sends none. */
+  /** The idempotency records. Absent unless all were read. */
   readonly records?: readonly SegmentWrite[];
   /** Left out if the catalog has not changed. */
   readonly changes?: CatalogChanges;

@@ -3,7 +3,7 @@
  * shard has replicas on only some nodes, so the worker's node may have none.
  *
  * Imports go to the leaders like any command. Each read goes to a replica, which first applies all that its leader
- * has committed. The calls belong to peer protocol 17, without which no primary becomes a standby.
+ * has committed.
  *
  * @module
  */

@@ -142,7 +142,7 @@ export function switchoverRoutes() {
       summary: "Run one step of a planned switchover, as `ankylo switchover` does",
       body: { title: "SwitchoverStep", ...schemaOf(allFields) },
       answer: statusSchema,
-      problems: ["refused", "upgrading", "no_leader", "outcome_unknown"],
+      problems: ["refused", "no_leader", "outcome_unknown"],
       async handle(exchange) {
         const { value } = await exchange.readMessage();
         const fields = { step, clusterId, ...fieldsOfStep[readFields(allFields, value).step] };
