@@ -9,8 +9,8 @@ import { FakeCluster } from "../cluster/admin_fixture.ts";
 import { member } from "../cluster/member_fixture.ts";
 import { move, placedCluster } from "./placement_fixture.ts";
 
-const report = { leaderId: 1, term: 5, lagMs: 0, sizeBytes: 10, writesPerSecond: 2 };
-const copies: readonly CopyReport[] = [report, { ...report, leaderId: 2, term: 6 }];
+const report = { groupId: 2, leaderId: 1, term: 5, lagMs: 0, sizeBytes: 10, writesPerSecond: 2 };
+const copies: readonly CopyReport[] = [report, { ...report, groupId: 3, leaderId: 2, term: 6 }];
 
 async function open(answer: () => unknown = () => copies) {
   const members = [
