@@ -123,7 +123,7 @@ Deno.test("the overview of every node names a broken link for as long as it last
 });
 
 Deno.test("members that cannot relay report the shards that a broken link blocks", async () => {
-  using cluster = new PlainCluster(1, three);
+  using cluster = new PlainCluster(1, { ...three, leaderLayout: "spread" });
   cluster.network.tap = (frame) => isPacket(frame) ? [] : [{ frame, lateMs: 0 }];
   const [oracle, other] = await cluster.settle();
   const middle = cluster.members.find((member) => member !== oracle && member !== other);
