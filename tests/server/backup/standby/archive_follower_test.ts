@@ -33,6 +33,7 @@ import {
   paused,
   protect,
 } from "../declared_history.ts";
+import { emptyMetaState } from "../../../../sharding/cluster/state/meta_state.ts";
 import { LinkedHistory, treesOf } from "../linked_history.ts";
 import {
   foundersOf,
@@ -284,7 +285,7 @@ function bareContext(
 ): ReplayContext {
   const node = {
     replay: bareState satisfies StandbyState,
-    config: { identity: { clusterId: "ab" } },
+    config: { identity: { clusterId: "ab" }, machine: { state: emptyMetaState } },
     commit: (command: MetaCommand) => Promise.resolve(void committed.push(command)),
   };
   return {
@@ -332,13 +333,13 @@ function bareContext(
   };
 }
 
-/** Replays all that the archive has. */
+/** Replays all that the archive has. A shard without history stays so, as in a restore. */
 async function replayAll(shard: BareShard, config: BareConfig): Promise<void> {
   const context = bareContext([shard], config);
   const imports = new ShardImports(context);
   const steps = new ReplaySteps(context, imports);
   await imports.claimShards();
-  await imports.enableHistory();
+  if (imports.shardsKeepHistory) await imports.enableHistory();
   while (await steps.advance(bareState, { replayed: await imports.readPosition(), limit: 400 }));
 }
 
