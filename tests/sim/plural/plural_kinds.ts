@@ -24,7 +24,7 @@ export interface PluralKind {
 export const pluralKinds: Readonly<Record<string, PluralKind>> = {
   expiry: { gateSeedCount: 300, run: simulateExpiry },
   standbys: { gateSeedCount: 9, run: simulateStandbys },
-  upgrade: { gateSeedCount: 24, run: simulateUpgrade },
+  upgrade: { gateSeedCount: 28, run: simulateUpgrade },
   timeouts: { gateSeedCount: 6, run: simulateTimeouts },
   checks: { gateSeedCount: 5, run: simulateChecks },
   prefixes: { gateSeedCount: 3, run: simulatePrefixes },
