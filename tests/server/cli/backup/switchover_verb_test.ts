@@ -141,3 +141,12 @@ Deno.test("switchover names a server that is too old", async () => {
       ),
   );
 });
+
+Deno.test("switchover only asks a cluster below protocol 19 for its upgrade", async () => {
+  await withStub(() => Response.json({ protocol: 18 }), async (run, sent) => {
+    const { exitCode, stderr } = await run(["switchover", "--to", "http://127.0.0.1:1", "--yes"]);
+    equal(exitCode, 1);
+    match(stderr, /older_version: .*of the primary/);
+    equal(sent.map(({ method, path }) => `${method} ${path}`).join(), "GET /v1/admin/upgrade");
+  });
+});
