@@ -39,3 +39,4 @@ export type { FollowerStatus } from "./raft/ready.ts";
 export type { LogStand } from "./raft/takeover.ts";
 export type { Endorsement, EntryId, Membership, MembershipTarget, NodeId } from "./raft/types.ts";
 export { EntryCacheBudget } from "./raft/entry_cache_budget.ts";
+export { versionRefusal } from "./peers/handshake.ts";

@@ -30,14 +30,13 @@ import {
   nonceSizeBytes,
   provenBytes,
   type Purpose,
+  versionAdvice,
 } from "./handshake.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { TransportIdentity } from "./transport.ts";
 import { protocolVersionMin } from "./protocol.ts";
 import { tlsModeAdvice } from "./stream_deno.ts";
 
-const versionAdvice =
-  "upgrade one release at a time and finalize each upgrade, or stop all nodes first";
 const secretAdvice = "to change it, restart all members with the old one in " +
   "--previous-cluster-secret-file before any drops it";
 

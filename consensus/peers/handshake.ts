@@ -31,6 +31,12 @@ import { ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/m
 import type { TransportIdentity } from "./transport.ts";
 import { protocolVersionMax, protocolVersionMin } from "./protocol.ts";
 
+/** Matches the refusal of every release that has no protocol in common with its peer. It has no code. */
+export const versionRefusal = /versions \d+ to \d+/;
+/** The remedy for such a refusal. */
+export const versionAdvice =
+  "upgrade one release at a time and finalize each upgrade, or stop all nodes first";
+
 /** Purpose of a connection. On the wire since version 1: never renumber. */
 export type Purpose = "control" | "bulk" | "ask";
 
@@ -188,7 +194,10 @@ function throwRefusal(bytes: Uint8Array): void {
   if (bytes.length === 0 || bytes[0] !== refused) return;
   const reader = new ByteReader(bytes, 1);
   const why = reader.latin1(Math.min(reader.remaining, refusalSizeMax));
-  throw new HandshakeRefusedError(`the peer refused: ${why}`);
+  // Releases before 0.7.0 give no advice.
+  const lacksAdvice = versionRefusal.test(why) && !why.includes(versionAdvice);
+  const advice = lacksAdvice ? `; ${versionAdvice}` : "";
+  throw new HandshakeRefusedError(`the peer refused: ${why}${advice}`);
 }
 
 function readClusterId(reader: ByteReader): string {

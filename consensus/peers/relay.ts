@@ -31,7 +31,7 @@ import {
   type Timer,
 } from "../../storage/env/mod.ts";
 import type { NodeId } from "../raft/types.ts";
-import { protocolVersionMax } from "./protocol.ts";
+import { protocolVersionMax, protocolVersionMin } from "./protocol.ts";
 import {
   decodePacket,
   encodePacket,
@@ -301,6 +301,7 @@ export class RelayTransport implements Transport {
       if (peer.attempt?.id !== id) return;
       const reader = new ByteReader(payload);
       const version = Math.min(reader.u8(), this.protocolVersionMax);
+      if (version < protocolVersionMin) return;
       return this.#beginTunnel(peer, { id: reader.u64(), version }, back);
     }
     if (type === packetTypes.close) {
@@ -330,6 +331,8 @@ export class RelayTransport implements Transport {
   #offer(peer: Peer, { id, route, payload }: Required<RelayPacket>): void {
     if (this.#config.clock.monotonicMs() < peer.relayFromMs) return;
     const version = Math.min(new ByteReader(payload).u8(), this.protocolVersionMax);
+    // A tunnel has no handshake, and a member of the previous release relays for older ones too.
+    if (version < protocolVersionMin) return;
     if (peer.offer?.attemptId !== id) peer.offer = { id: ++this.#lastId, version, attemptId: id };
     const out = new ByteWriter(16);
     out.u8(version);

@@ -116,7 +116,6 @@ async function openHeld(
   if (config.cluster !== undefined) checkNote(config, membered.identity.clusterId);
   const { identity, who: { peerAddress } } = membered;
   await makeFolders(config.disk, config.dataDirectory, dataGroupIds(identity));
-  await excludeOlderReleases(config, identity);
   const file = new IdentityFile(config.disk, config.dataDirectory, identity);
   const { newestSegment } = file;
   const { nodeId, clusterId } = identity;
@@ -130,6 +129,7 @@ async function openHeld(
     const addresses = configuredAddresses(config.cluster);
     await checkReturn({ ...config, channel, peerAddress, addresses }, identity, stores.log.end);
   }
+  await excludeOlderReleases(config, identity);
   const logEnds = new LogEnds({ ...config, channel, log: stores.log });
   const groups = await openGroups(config, { ...stores, ...membered, ...setting, time });
   const offsets = new OffsetRecorder({ ...config, time, clusterId });

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { ConsensusError, protocolVersionMin } from "../../consensus/mod.ts";
+import { ConsensusError, protocolVersionMin, versionRefusal } from "../../consensus/mod.ts";
 import { ignoring } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { askWho, type PeerCheckConfig } from "../cluster/bootstrap/peer_checks.ts";
@@ -20,9 +20,6 @@ import {
 import { type NodeIdentity, readIdentity } from "../cluster/directory/identity.ts";
 import { type MetaFile, MetaMachine, readMetaFile } from "../cluster/directory/meta_machine.ts";
 import { emptyMetaState } from "../cluster/state/meta_state.ts";
-
-/** Matches the handshake error of every release that lacks a common protocol. It has no code. */
-const versionRefusal = /the peer refused: .*versions \d+ to \d+/;
 
 /**
  * Refuses to convert a directory while a member uses a protocol that this release does not support. Must be called
@@ -54,7 +51,8 @@ export async function checkRollingUpgrade(config: PeerCheckConfig): Promise<void
 }
 
 /**
- * Makes releases before 0.6.0 refuse a directory. Must be called before its log is opened.
+ * Makes releases before 0.6.0 refuse a directory. Must be called before its groups are opened, and after the
+ * checks that may refuse it: the operator then still has the old release.
  *
  * @throws {StorageError}
  */

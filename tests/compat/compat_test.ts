@@ -7,7 +7,7 @@
 import { deepEqual, equal, fail, rejects } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { ConsensusError } from "../../consensus/mod.ts";
-import { Node } from "../../server/node/lifecycle.ts";
+import { Node, recoverQuorum } from "../../server/node/lifecycle.ts";
 import type { WatchEvent } from "../../server/node/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../storage/mod.ts";
@@ -195,6 +195,21 @@ Deno.test("Node.open() leaves a folder unchanged while a peer speaks protocol 2"
   });
   await rejects(opening, { code: "refused", message: /no rolling upgrade .* stop all nodes/ });
   deepEqual(filesOf(disk, dataDirectory), folder.files);
+});
+
+Deno.test("a failed start and a preview of a recovery leave STATE to the old release", async () => {
+  const folder = await readKept("token_ca9cb042.json.gz");
+  const path = `${group(1)}/STATE`;
+  const withoutLog = diskOf(folder);
+  for (const name of Object.keys(folder.files)) if (name.includes("/log/")) withoutLog.remove(name);
+  await rejects(TestNode.openOn(withoutLog), { code: "corruption" });
+  // Opening the meta group with a new key would rewrite its file.
+  const withKey = diskOf({ ...folder, key: "1a".repeat(32) });
+  const host = { clock: new SystemClock(), random: new SeededRandom(1), logger: silentLogger };
+  await recoverQuorum({ ...host, disk: withKey, dataDirectory, isConfirmed: false });
+  for (const disk of [withoutLog, withKey]) {
+    equal(filesOf(disk, dataDirectory)[path], folder.files[path]);
+  }
 });
 
 Deno.test("Node.open() keeps the tokens of STATE in format 2", async () => {

@@ -79,6 +79,7 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
   );
   if (report.newClusterId !== undefined) {
     await io.write("Later writes are lost, even acknowledged ones. Links pause until resumed.\n");
+    await io.write("Earlier releases can no longer open this directory, or join its cluster.\n");
   }
   if (repairs.length > 0 && report.lackingGroupIds.length === 0) {
     await io.write("Repairs at the first start (`ankylo events` then shows the results):\n");

@@ -65,8 +65,8 @@ import {
   writeText,
 } from "../directory/identity.ts";
 import type { MemberRole } from "../state/member.ts";
-import { MetaMachine } from "../directory/meta_machine.ts";
-import { memberOfId } from "../state/meta_state.ts";
+import { readMetaFile } from "../directory/meta_machine.ts";
+import { emptyMetaState, memberOfId } from "../state/meta_state.ts";
 import { firstShards, idsOf, shardIdOf, unplaced } from "../state/shards_state.ts";
 import { gatheringName, threadDirectory, threadsIn } from "./thread_folders.ts";
 
@@ -117,7 +117,7 @@ const gatheredCountMax = 256;
  * @throws {ConsensusError} `corruption`. @throws {DiskError}
  */
 export async function recoverQuorum(request: RecoverRequest): Promise<RecoverReport> {
-  const { disk, clock, dataDirectory, random, isConfirmed } = request;
+  const { disk, dataDirectory, random, isConfirmed } = request;
   const identity = readIdentity(disk, dataDirectory);
   if (identity === undefined || identity.role === "witness" || identity.role === "router") {
     const found = identity === undefined
@@ -134,8 +134,9 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   const own = await openFolder(request, { identity, opened });
   const { file, log, held } = own;
   const directory = groupDirectory(dataDirectory, metaGroupId);
-  const machine = await MetaMachine.open({ disk, clock, directory });
-  const { members } = machine.state;
+  // Opening the machine could rewrite its file, even in a preview.
+  const { state = emptyMetaState, index = 0, term = 0 } = readMetaFile(disk, directory) ?? {};
+  const { members } = state;
   const folders = [own];
   const threads = threadsDirectory(dataDirectory);
   for (const number of threadsIn(request)) {
@@ -144,7 +145,7 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     if (thread === undefined || !members.some(({ nonce }) => nonce === thread.nonce)) continue;
     folders.push(await openFolder(place, { identity: thread, opened }));
   }
-  const { role } = memberOfId(machine.state, nodeId) ?? identity;
+  const { role } = memberOfId(state, nodeId) ?? identity;
   const sources = new Map((held.placed ?? []).map(({ groupId }) => [
     groupId,
     bestOf(folders.filter((folder) => hasCopy(folder, { groupId, role })), groupId),
@@ -167,7 +168,7 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     source === own ? [] : [{ groupId, source }]
   );
   const groups = [
-    standOf(log, metaGroupId, { index: machine.appliedIndex, term: machine.appliedTerm }),
+    standOf(log, metaGroupId, { index, term }),
     ...[...new Set([...dataGroupIds(identity), ...idsOf(gathered)])]
       .map((groupId) => standIn(sources.get(groupId) ?? own, groupId)),
   ];

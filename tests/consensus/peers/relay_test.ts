@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { PeerChannel } from "../../../consensus/peers/channel.ts";
-import { protocolVersionMax } from "../../../consensus/peers/protocol.ts";
+import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import {
   decodePacket,
   encodePacket,
@@ -138,6 +138,16 @@ Deno.test("the death of a relayed peer fails its open calls, and leaves it disco
   await rejects(mesh.scheduler.until(open, 500), { code: "outcome_unknown" });
   await mesh.scheduler.run(10_000);
   deepEqual(mesh.at[1].events, ["down 3"]);
+});
+
+Deno.test("no tunnel leads to a member of an unsupported protocol", async () => {
+  for (const older of [1, 3]) {
+    for (const version of [protocolVersionMin - 1, protocolVersionMin]) {
+      const mesh = new Mesh(numbersTo(3).map((id) => id === older ? version : protocolVersionMax));
+      await mesh.cut([1, 3]);
+      equal(mesh.at[4 - older].channel.isConnected(older), version === protocolVersionMin);
+    }
+  }
 });
 
 Deno.test("a restart of a relayed peer is a new connection, also if it returns on the direct link", async () => {

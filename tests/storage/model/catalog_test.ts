@@ -20,7 +20,13 @@ import { timeRule } from "../mvcc/rule_fixture.ts";
 const catalog: Catalog = {
   indexes: [
     { ...indexOver("ka", 3), arrayFields: 5, legacyRules: "doubles" },
-    { ...indexOver("k", 4), isUnique: true, wholeVersion: 0, position: "k\xff", legacyRules: "doubles" },
+    {
+      ...indexOver("k", 4),
+      isUnique: true,
+      wholeVersion: 0,
+      position: "k\xff",
+      legacyRules: "doubles",
+    },
   ],
   partitionings: [{ prefix: "ke", unit: "day", keepMicros: 300 }],
   drops: [{ prefix: "ke1", version: 7 }, { prefix: "ke1", version: 9 }],

@@ -7,6 +7,7 @@ const archive = {
   past: "timeline",
   node: "node2",
   phase: "shipping",
+  url: null,
   waiting: null,
   protected: true,
   rpoMs: 800,

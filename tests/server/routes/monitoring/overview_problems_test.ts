@@ -25,6 +25,7 @@ const shard: ShardView = {
 };
 const figures: NodeFigures = {
   version: "1",
+  protocol: 20,
   isMetaLeader: true,
   lagMs: 0,
   load: null,
@@ -42,7 +43,7 @@ const archive: ArchiveFigures = {
   waiting: null,
   lastDrill: null,
 };
-const disk = { liveBytes: 1, historyBytes: 1, logBytes: 1, reclaimableBytes: 0 };
+const disk = { liveBytes: 1, logicalBytes: 1, historyBytes: 1, logBytes: 1, reclaimableBytes: 0 };
 
 function codesOf(given: Partial<ClusterFacts>, told: Partial<NodeFigures> = {}) {
   const facts = { nodes: [{ name: "node1", alive: true }], shards: [shard], archives: [archive] };

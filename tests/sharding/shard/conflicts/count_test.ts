@@ -150,7 +150,7 @@ Deno.test(
 );
 
 function json(op: "set" | "add" | "min" | "max", digits: string): Step {
-  if (op !== "set") return { op, key: "k", operand: Number(digits), digits, isExact: true };
+  if (op !== "set") return { op, key: "k", operand: Number(digits), digits };
   const bytes = new TextEncoder().encode(digits);
   return { op, key: "k", value: { bytes, contentType: "application/json" } };
 }
