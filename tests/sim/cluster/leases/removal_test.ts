@@ -144,3 +144,15 @@ Deno.test("leases that expire together share one close, unless one of them is lo
   locked = "";
   equal(await remaining(), 0);
 });
+
+Deno.test("a revoke succeeds even if the lease's shard applies the commit late", async () => {
+  using cluster = await LeaseCluster.open({
+    roles: ["data", "data", "data"],
+    shardCount: 4,
+    leaderLayout: "spread",
+  });
+  for (const key of keysOf("k", 60)) {
+    await cluster.ok(`DELETE leases/${await cluster.grant("1h", [key])}`);
+    deepEqual(await cluster.keys(), []);
+  }
+});
