@@ -202,7 +202,7 @@ Deno.test("a failed start and a preview of a recovery leave STATE to the old rel
   const path = `${group(1)}/STATE`;
   const withoutLog = diskOf(folder);
   for (const name of Object.keys(folder.files)) if (name.includes("/log/")) withoutLog.remove(name);
-  await rejects(TestNode.openOn(withoutLog), { code: "corruption" });
+  await rejects(TestNode.openOn(withoutLog, {}), { code: "corruption" });
   // Opening the meta group with a new key would rewrite its file.
   const withKey = diskOf({ ...folder, key: "1a".repeat(32) });
   const host = { clock: new SystemClock(), random: new SeededRandom(1), logger: silentLogger };
