@@ -63,6 +63,12 @@ export function parseBatchJson(bytes: Uint8Array, isExcerpt: boolean): unknown {
   }
 }
 
+/** Returns whether a batch stores exactly these bytes if they are the `value` of an operation. */
+export function isStoredVerbatim(bytes: Uint8Array): boolean {
+  hasSpace = false;
+  return isContainer(bytes[0]) && containerEnd(bytes, 0, 0) === bytes.length && !hasSpace;
+}
+
 /** Returns every array or object that is named `value`, and the text with `[]` in the place of each. */
 function cutDocuments(bytes: Uint8Array): { outline: string; documents: JsonDocument[] } | void {
   const documents: JsonDocument[] = [];

@@ -64,8 +64,7 @@ export async function openBytes(
       head: Buffer.concat(seen),
       chunks,
       path: info?.isFile && !isGzip ? path : undefined,
-      // Opening /dev/stdin can share the position of the first reader.
-      filePath: info?.isFile && !/^\/dev\/(stdin|fd\/)/.test(path ?? "") ? path : undefined,
+      filePath: await isRegularFile(name, io) ? path : undefined,
       sizeBytes: info?.size ?? 0,
       readBytes: () => readBytes,
       close,
@@ -74,6 +73,13 @@ export async function openBytes(
     await close();
     throw error;
   }
+}
+
+/** Returns whether an input can be opened and read more than once. */
+export async function isRegularFile(name: string, io: CliIo): Promise<boolean> {
+  const path = name === "-" ? undefined : givenPath(io, name);
+  // Opening /dev/stdin can share the position of the first reader.
+  return path !== undefined && !/^\/dev\/(stdin|fd\/)/.test(path) && (await Deno.stat(path)).isFile;
 }
 
 /** Reads ahead until `isEnough` or the end. Returns the items seen, and a generator of all items. */

@@ -30,6 +30,8 @@ export interface Change {
   readonly lease?: ImportLease;
   /** Whether the value is base64 as a file spelled it, which may be invalid. */
   readonly hasGivenBase64?: boolean;
+  /** The bytes of the value, if the source has made it as a JSON document. */
+  readonly document?: Uint8Array;
   readonly operation: ImportOperation | KeyFields & { readonly op: "delete" };
 }
 
@@ -45,11 +47,13 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
   const { keyPrefix, nowMs } = context;
   if ("reason" in record) return record;
   const { line } = record;
+  const isDocument = "value" in record && record.contentType === "application/json";
+  const document = isDocument ? bytesOf(record.value) : undefined;
   let operation: Change["operation"] = "operation" in record
     ? record.operation
     : "isDeleted" in record
     ? { op: "delete", ...keyFields(record.key) }
-    : setOperation(record, context);
+    : setOperation(record, document ?? bytesOf(record.value), context);
   let expiresAtMs = "isDeleted" in record ? undefined : record.expiresAtMs;
   const isExpired = "operation" in record ? record.isExpired : (expiresAtMs ?? Infinity) <= nowMs;
   let id: string;
@@ -95,7 +99,7 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
   }
   const lease = "lease" in record ? record.lease : undefined;
   const guard = "mayBeLock" in record && { mayBeLock: record.mayBeLock };
-  return { id, line, operation, isExpired, expiresAtMs, lease, hasGivenBase64, ...guard };
+  return { id, line, operation, isExpired, expiresAtMs, lease, hasGivenBase64, document, ...guard };
 }
 
 /** Returns a change whose key expires by itself, in the time that its lease has left in the source. */
@@ -125,6 +129,7 @@ function hasInvalidJson({ valueBase64 = "", contentType = "" }: ImportOperation)
 
 function setOperation(
   entry: ImportEntry,
+  bytes: Uint8Array,
   { nowMs, contentTypeOf }: ChangeContext,
 ): ImportOperation {
   const { key, value, expiresAtMs } = entry;
@@ -132,11 +137,15 @@ function setOperation(
     op: "set",
     key: typeof key === "string" ? key : undefined,
     keyBase64: typeof key === "string" ? undefined : key.toBase64(),
-    valueBase64: typeof value === "string" ? Buffer.from(value).toBase64() : value.toBase64(),
+    valueBase64: bytes.toBase64(),
     contentType: entry.contentType ?? contentTypeOf(value),
     ttl: expiresAtMs === undefined ? entry.ttl : remainingTtl(Math.max(1, expiresAtMs - nowMs)),
     lease: entry.lease?.id,
   };
+}
+
+function bytesOf(value: string | Uint8Array): Uint8Array {
+  return typeof value === "string" ? Buffer.from(value) : value;
 }
 
 function keyFields(key: string | Uint8Array): KeyFields {

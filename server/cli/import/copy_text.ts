@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import type { Row, RowOptions } from "./csv_rows.ts";
-import { InputError } from "./input_error.ts";
+import { InputError, isReportedLater } from "./input_error.ts";
 import { LineSplitter, type RecordText } from "./json_split.ts";
 import type { TextInput } from "./text_input.ts";
 
@@ -73,8 +73,7 @@ export async function isCopyText({ head, scan, context }: TextInput): Promise<bo
     }
     inspect(rest);
   } catch (error) {
-    // The import reports it, after the rows that precede it.
-    if (!(error instanceof InputError)) throw error;
+    if (!isReportedLater(error)) throw error;
   }
   if (hasOther) return false;
   const lines = head.split("\n").slice(0, -1).filter((line) =>

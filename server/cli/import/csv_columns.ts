@@ -12,7 +12,7 @@ import { ColumnEvidence, type Example, type NullRules } from "./csv_evidence.ts"
 import { columnIndex, type Layout } from "./csv_layout.ts";
 import { type Decimal, numberJson } from "./csv_numbers.ts";
 import type { Row } from "./csv_rows.ts";
-import { InputError, lineError } from "./input_error.ts";
+import { isReportedLater, lineError } from "./input_error.ts";
 import type { ColumnType } from "./options.ts";
 import type { TextInput } from "./text_input.ts";
 
@@ -158,8 +158,7 @@ async function collect(
       }
     }
   } catch (error) {
-    // The import reports it, after the rows that precede it.
-    if (!(error instanceof InputError)) throw error;
+    if (!isReportedLater(error)) throw error;
   }
 }
 

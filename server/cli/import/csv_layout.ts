@@ -12,7 +12,7 @@ import type { Dialect, Row } from "./csv_rows.ts";
 import { InputError, lineError } from "./input_error.ts";
 import { keyRequired, suggestKey } from "./key_advice.ts";
 import { readTable } from "./table_rows.ts";
-import { type TextInput, undecodable, undecodableReason } from "./text_input.ts";
+import type { TextInput } from "./text_input.ts";
 import { entryFields } from "./import_line.ts";
 
 export interface Layout {
@@ -54,7 +54,6 @@ export async function findLayout(input: TextInput): Promise<Layout> {
   const { dialect, header, rows } = found;
   const names = (options.columns?.split(",") ?? header.cells).map((name) => name.trim());
   while (names.at(-1) === "") names.pop();
-  if (names.join().includes(undecodable)) throw lineError(header.line, undecodableReason);
   const exported = options.columns === undefined ? exportKind(header, rows) : undefined;
   if (!isHeader(names, input)) {
     if (template === undefined) {

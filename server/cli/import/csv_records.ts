@@ -12,9 +12,10 @@ import { nullRules } from "./csv_columns.ts";
 import { documentConverter } from "./csv_documents.ts";
 import { columnIndex, entryColumns, findLayout, type Layout } from "./csv_layout.ts";
 import type { Row } from "./csv_rows.ts";
+import { RowCache } from "./row_cache.ts";
 import type { ImportChunk } from "./source.ts";
 import { readTable } from "./table_rows.ts";
-import { type TextInput, undecodable, undecodableReason, withMutedNotes } from "./text_input.ts";
+import { type TextInput, withMutedNotes } from "./text_input.ts";
 import { type ContentTypeOf, valueTyper } from "./value_types.ts";
 
 type ConvertRow = (row: Row) => InputRecord;
@@ -30,6 +31,9 @@ export async function* readCsv(given: TextInput): AsyncGenerator<ImportChunk<Inp
   const layout = await findLayout(input);
   const { names, dialect } = layout;
   const shape = { count: names.length, padRows: options.padRows };
+  const parse = (texts: AsyncIterable<string>) =>
+    readTable(texts, { dialect, sizeBytesMax: options.maxRecordSize });
+  using cache = new RowCache();
   const mayHaveSwallowed = (row: Row) =>
     options.quotes === undefined && layout.exported !== "intact" && hasWholeRows(row, layout);
   /** A text field rarely has tabs, but an address can have any number of commas and lines. */
@@ -44,7 +48,7 @@ export async function* readCsv(given: TextInput): AsyncGenerator<ImportChunk<Inp
   // This includes skipped rows, so that a resumed import infers the same types.
   async function* usableRows(fields: readonly string[]): AsyncGenerator<Row[]> {
     const indexes = fields.map((field) => columnIndex(names, field));
-    for await (const rows of dataRows(input.scan(), { input, layout, onHeader() {} })) {
+    for await (const rows of dataRows(cache.keep(parse(input.scan())), { layout, onHeader() {} })) {
       yield rows.filter((row) =>
         indexes.every((index) => row.cells[index]) &&
         ((row.cells.length === names.length && row.quoted === undefined) ||
@@ -70,7 +74,9 @@ export async function* readCsv(given: TextInput): AsyncGenerator<ImportChunk<Inp
     return { line: row.line, reason: `Invalid row: ${reason}` };
   };
   const onHeader = () => context.note("rows skipped because they repeat the header");
-  for await (const rows of dataRows(input.texts, { input, layout, onHeader })) {
+  const isCached = cache.isComplete && input.isScanComplete();
+  const table = isCached ? cache.rows() : parse(input.texts);
+  for await (const rows of dataRows(table, { layout, onHeader })) {
     const records: InputRecord[] = [];
     const skipped: InputRecord[] = [];
     for (const row of rows) {
@@ -78,22 +84,21 @@ export async function* readCsv(given: TextInput): AsyncGenerator<ImportChunk<Inp
       isSkipped = row.line <= skipCount;
       (isSkipped ? skipped : records).push(recordOf(row));
     }
-    yield { records, skipped, position: records.at(-1)?.line?.toString() };
+    const position = records.at(-1)?.line?.toString();
+    const progress = isCached ? Math.round(cache.progress * input.sizeBytes) : undefined;
+    yield { records, skipped, position, progress };
   }
 }
 
 async function* dataRows(
-  texts: AsyncIterable<string>,
-  { input, layout: { dialect, names, headerLine }, onHeader }: {
-    readonly input: TextInput;
+  table: AsyncIterable<Row[]>,
+  { layout: { dialect, names, headerLine }, onHeader }: {
     readonly layout: Layout;
     onHeader(): void;
   },
 ): AsyncGenerator<Row[]> {
   const mayRepeat = names.length > 1 && dialect.copy === undefined;
-  for await (
-    const rows of readTable(texts, { dialect, sizeBytesMax: input.options.maxRecordSize })
-  ) {
+  for await (const rows of table) {
     yield rows.filter(({ line, cells }) => {
       if (line <= headerLine) return false;
       // A blank line is a row only in a COPY of one column.
@@ -107,11 +112,10 @@ async function* dataRows(
 
 /** Returns whether a row spans lines that would each be a complete row without the quotes. */
 function hasWholeRows(
-  { cells, quoted }: Row,
+  { cells, isMultiline }: Row,
   { names, dialect: { delimiter, copy } }: Layout,
 ): boolean {
-  if (quoted === undefined || copy !== undefined || names.length < 2) return false;
-  if (!cells.some((cell, index) => quoted[index] && /[\r\n]/.test(cell))) return false;
+  if (!isMultiline || copy !== undefined || names.length < 2) return false;
   const lines = cells.join(delimiter).split(/[\r\n]+/);
   return lines.every((line) => line.split(delimiter).length === names.length);
 }
@@ -120,7 +124,6 @@ function misfit(
   cells: readonly string[],
   { count, padRows }: { readonly count: number; readonly padRows?: boolean },
 ): string | undefined {
-  if (cells.some((cell) => cell.includes(undecodable))) return undecodableReason;
   if (cells.length === count) return undefined;
   const found = `expected ${count} fields but found ${cells.length}`;
   if (cells.length < count) {

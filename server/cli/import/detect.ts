@@ -49,15 +49,6 @@ export function isEnoughToDetect(texts: readonly string[]): boolean {
   return head.length >= headLength || /^\{.*\}\r?\n/.test(head);
 }
 
-/**
- * Returns `--format`, unless that is `ndjson` for an export in another format. Up to 0.2.0, `export`
- * wrote NDJSON to `.json` and `.tsv` files, and scripts may still say so when they read one back.
- */
-export function givenFormat(head: string, { format }: ImportOptions): FileFormat | undefined {
-  const isOtherExport = /^\[\n(\{"key(Base64)?":|\]\n$)|^key\tkeyBase64\t/.test(head);
-  return format === "ndjson" && isOtherExport ? undefined : format;
-}
-
 export function detectTextFormat(
   head: string,
   { name, options }: { readonly name: string; readonly options: ImportOptions },

@@ -6,7 +6,7 @@
 import { usageError } from "../support/cli_error.ts";
 import { givenPath } from "../cli_io.ts";
 import type { InputRecord } from "./changes.ts";
-import { type FileSourceOptions, openFileSource } from "./file_source.ts";
+import { checkEncoding, type FileSourceOptions, openFileSource } from "./file_source.ts";
 import type { ImportSource } from "./source.ts";
 
 export async function openFileList(
@@ -27,6 +27,10 @@ export async function openFileList(
     unit: "bytes",
     total: sizes.reduce((sum, size) => sum + size),
     async *chunks() {
+      for (const name of names) {
+        onFile(name);
+        await checkEncoding(name, given);
+      }
       let readBytes = 0;
       for (const [index, name] of names.entries()) {
         onFile(name);

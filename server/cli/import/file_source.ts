@@ -5,15 +5,10 @@
  */
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { openBytes, peek } from "./byte_input.ts";
+import { type ByteInput, isRegularFile, openBytes, peek } from "./byte_input.ts";
 import type { InputRecord } from "./changes.ts";
-import {
-  detectTextFormat,
-  givenFormat,
-  isEnoughToDetect,
-  isSqlite,
-  refuseUnsupported,
-} from "./detect.ts";
+import { detectTextFormat, isEnoughToDetect, isSqlite, refuseUnsupported } from "./detect.ts";
+import { isReportedLater } from "./input_error.ts";
 import { soleBatchTable } from "./json_layout.ts";
 import { readJson } from "./json_records.ts";
 import { type KeyTemplate, memberNameField } from "./key_template.ts";
@@ -34,6 +29,28 @@ export interface FileSourceOptions {
   readonly isFinished?: boolean;
 }
 
+/**
+ * Decodes a whole file, so that a wrong encoding is found before anything is stored. A pipe is left unread.
+ *
+ * @throws {EncodingError}
+ */
+export async function checkEncoding(
+  name: string,
+  { io, options, context: { signal } }: FileSourceOptions,
+): Promise<void> {
+  if (options.format === "deno-kv" || !await isRegularFile(name, io)) return;
+  let input: ByteInput | undefined;
+  try {
+    input = await openBytes(name, { io, signal });
+    refuseUnsupported(input.head);
+    if (!isSqlite(input.head)) { for await (const _ of decodeText(input, options.encoding)); }
+  } catch (error) {
+    if (!isReportedLater(error)) throw error;
+  } finally {
+    await input?.close();
+  }
+}
+
 export async function openFileSource(
   name: string,
   { io, options: given, context, template, isFinished }: FileSourceOptions,
@@ -47,13 +64,13 @@ export async function openFileSource(
       refuseOtherOptions(options, "deno-kv");
       return await (await import("./deno_kv_file.ts")).openDenoKv(input, context);
     }
-    const decoded = decodeText(input, { encoding: options.encoding, log: context.log });
+    const decoded = decodeText(input, options.encoding);
     const [seen, texts] = await peek(decoded, isEnoughToDetect);
     const head = seen.join("");
     const mayBeBatch = template !== undefined && options.records === undefined &&
       options.unwrap !== false && (options.format ?? "json") === "json" && options.skipLines === 0;
     if (mayBeBatch) options = { ...options, records: soleBatchTable(head) };
-    const format = givenFormat(head, options) ?? detectTextFormat(head, { name, options });
+    const format = options.format ?? detectTextFormat(head, { name, options });
     refuseOtherOptions(options, format);
     if (!/^\d+$/.test(options.resume ?? "0")) {
       throw usageError("Invalid --resume: use the number that the interrupted import printed");
@@ -69,7 +86,7 @@ export async function openFileSource(
       if (input.filePath === undefined) return yield* replay.scan();
       const again = await openBytes(name, { io, signal: context.signal });
       try {
-        yield* decodeText(again, { encoding: options.encoding, log() {} });
+        yield* decodeText(again, options.encoding);
       } finally {
         await again.close();
       }
@@ -78,6 +95,8 @@ export async function openFileSource(
       texts: replay.finish(),
       scan,
       head,
+      sizeBytes: input.sizeBytes,
+      isScanComplete: () => !replay.isFull,
       format,
       template,
       skipCount,
@@ -92,7 +111,7 @@ export async function openFileSource(
         for await (
           const chunk of read(text)
         ) {
-          yield { ...chunk, progress: input.readBytes() };
+          yield { ...chunk, progress: chunk.progress || input.readBytes() };
         }
       },
       close() {

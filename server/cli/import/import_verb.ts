@@ -63,7 +63,7 @@ export function defineImport(command: Command, io: CliIo): void {
     )
     .option(
       "--encoding <encoding>",
-      "text encoding, such as windows-1250; detected if omitted",
+      "encoding of text that is neither UTF-8 nor has a byte order mark, such as windows-1252",
       encoding,
     )
     .option(

@@ -9,6 +9,14 @@ import { sizeText } from "../support/output.ts";
 
 export class InputError extends CliError {}
 
+/** Bytes that are not text in the encoding in use. Unlike other faults, they put the whole input in doubt. */
+export class EncodingError extends InputError {}
+
+/** Returns whether a look ahead may ignore an error, because the import reports it after the rows that precede it. */
+export function isReportedLater(error: unknown): boolean {
+  return error instanceof InputError && !(error instanceof EncodingError);
+}
+
 export function lineError(line: number, cause: string): InputError {
   return new InputError("invalid_line", `line ${line}: ${cause}`);
 }

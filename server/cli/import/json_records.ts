@@ -24,7 +24,7 @@ import { JsonTimes } from "./json_times.ts";
 import type { Fields } from "./json_wrappers.ts";
 import { fieldAt } from "./key_template.ts";
 import type { ImportChunk, ImportEntry, SourceContext } from "./source.ts";
-import { type TextInput, undecodable, undecodableReason, withMutedNotes } from "./text_input.ts";
+import { type TextInput, withMutedNotes } from "./text_input.ts";
 
 export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<InputRecord>> {
   const { format, template, skipCount, options, context } = input;
@@ -51,9 +51,6 @@ export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<In
       template?.countRow();
       const list = isSkipped ? skipped : records;
       try {
-        if (text.includes(undecodable) || name?.includes(undecodable)) {
-          throw new TypeError(undecodableReason);
-        }
         if (hasEntries && isLeased(text)) {
           if (!isSkipped) context.note("keys skipped because they were attached to leases");
           continue;

@@ -4,19 +4,12 @@
  * @module
  */
 import { Buffer } from "node:buffer";
+import { Spool } from "./spool.ts";
 
-const memoryLengthMax = 8_388_608;
-
-/** Keeps the start of the text in memory, and the rest in a temporary file. */
 export class Replay {
   readonly #source: AsyncIterator<string>;
   readonly #onPartial: () => void;
-  /** Each text, or its position in the file. */
-  readonly #pieces: (string | { readonly start: number; readonly sizeBytes: number })[] = [];
-  readonly #resources = new DisposableStack();
-  #file: Deno.FsFile | undefined;
-  #fileSizeBytes = 0;
-  #length = 0;
+  readonly #spool = new Spool();
   #isFull = false;
   #failure: { readonly error: unknown } | undefined;
 
@@ -32,7 +25,8 @@ export class Replay {
     while (!this.#isFull) {
       const text = await this.#next();
       if (text === undefined) return;
-      this.#keep(text);
+      this.#isFull = !this.#spool.add(Buffer.from(text));
+      if (this.#isFull) this.#onPartial();
       yield text;
     }
   }
@@ -43,8 +37,13 @@ export class Replay {
     for (let text; (text = await this.#next()) !== undefined;) yield text;
   }
 
+  /** True once `scan` ends early. */
+  get isFull(): boolean {
+    return this.#isFull;
+  }
+
   close(): void {
-    this.#resources.dispose();
+    this.#spool[Symbol.dispose]();
   }
 
   /** Every pass must meet the same error, or a later one would take it for the end. */
@@ -58,47 +57,7 @@ export class Replay {
     }
   }
 
-  #keep(text: string): void {
-    this.#length += text.length;
-    try {
-      this.#pieces.push(this.#length <= memoryLengthMax ? text : this.#write(Buffer.from(text)));
-    } catch {
-      this.#pieces.push(text);
-      this.#isFull = true;
-      this.#onPartial();
-    }
-  }
-
-  #write(bytes: Uint8Array): { start: number; sizeBytes: number } {
-    const file = this.#file ??= this.#createFile();
-    const start = file.seekSync(this.#fileSizeBytes, Deno.SeekMode.Start);
-    for (let at = 0; at < bytes.length;) at += file.writeSync(bytes.subarray(at));
-    this.#fileSizeBytes += bytes.length;
-    return { start, sizeBytes: bytes.length };
-  }
-
-  #createFile(): Deno.FsFile {
-    const path = Deno.makeTempFileSync({ prefix: "ankylo_import_" });
-    const file = this.#resources.use(Deno.openSync(path, { read: true, write: true }));
-    // The open file stays usable, and no crash leaves it behind.
-    Deno.removeSync(path);
-    return file;
-  }
-
-  async *#kept(): AsyncGenerator<string> {
-    for (const piece of this.#pieces) {
-      if (typeof piece === "string") {
-        yield piece;
-        continue;
-      }
-      const bytes = Buffer.allocUnsafe(piece.sizeBytes);
-      this.#file?.seekSync(piece.start, Deno.SeekMode.Start);
-      for (let at = 0; at < bytes.length;) {
-        const count = await this.#file?.read(bytes.subarray(at));
-        if (!count) throw new Error("The temporary copy of the input is truncated");
-        at += count;
-      }
-      yield bytes.toString();
-    }
+  *#kept(): Generator<string> {
+    for (const bytes of this.#spool.chunks()) yield bytes.toString();
   }
 }

@@ -12,17 +12,15 @@ import { countRange } from "../support/range_reads.ts";
 import { onSignals } from "../support/signals.ts";
 import { clientOf, rangeClientOf } from "../support/verb_options.ts";
 import type { InputRecord } from "./changes.ts";
-import { openEtcdServer } from "./etcd_server.ts";
 import { openFileList } from "./file_list.ts";
-import { lineFormats, openFileSource } from "./file_source.ts";
+import { checkEncoding, lineFormats, openFileSource } from "./file_source.ts";
 import { heapBound } from "./heap_bound.ts";
-import { InputError } from "./input_error.ts";
+import { EncodingError, InputError } from "./input_error.ts";
 import { KeySet } from "./key_set.ts";
 import { KeyTemplate } from "./key_template.ts";
 import { LeaseCopies, namedLeases } from "./lease_copies.ts";
 import { type ImportOptions, refuseOtherOptions } from "./options.ts";
 import { ImportPipeline } from "./pipeline.ts";
-import { openRedisServer } from "./redis_server.ts";
 import { reportRepeats } from "./repeated_keys.ts";
 import { ImportReport } from "./report.ts";
 import { ImportSender } from "./sender.ts";
@@ -41,6 +39,11 @@ interface Run {
 const checkpointMs = 10_000;
 /** From this many records on, the search for repeated keys takes seconds, in which no progress can be shown. */
 const slowSortCountMin = 5_000_000;
+
+const openEtcdServer: OpenServerSource = async (...given) =>
+  (await import("./etcd_server.ts")).openEtcdServer(...given);
+const openRedisServer: OpenServerSource = async (url, context) =>
+  (await import("./redis_server.ts")).openRedisServer(url, context);
 
 /** The live sources by URL scheme, without the colon. */
 const serverSources: ReadonlyMap<string, OpenServerSource> = new Map<string, OpenServerSource>([
@@ -170,8 +173,11 @@ async function openSource(
   if (scheme === undefined) {
     const template = options.key === undefined ? undefined : new KeyTemplate(options.key);
     const given = { io, options, context, template };
-    if (names.length === 1) return await openFileSource(name, given);
-    return await openFileList(names, { ...given, onFile: (file) => report.where = `${file}: ` });
+    if (names.length > 1) {
+      return await openFileList(names, { ...given, onFile: (file) => report.where = `${file}: ` });
+    }
+    await checkEncoding(name, given);
+    return await openFileSource(name, given);
   }
   const open = serverSources.get(scheme);
   // The URL may contain a password, so messages do not repeat it.
@@ -293,7 +299,15 @@ async function transfer(
   const advice = fatal instanceof InputError
     ? report.doneCount === 0 ? "" : hint().replace("; ", "; after correcting this, ")
     : hint();
-  return new CliError(known?.code ?? "import_failed", message + advice, {
+  // The encoding of a pipe may prove wrong only after some of its records are written.
+  const stored = !(fatal instanceof EncodingError) || options.dryRun || options.verify
+    ? ""
+    : report.doneCount === 0
+    ? "; nothing was stored"
+    : `; stored the ${grouped(report.doneCount)} valid records up to ${
+      isByLine ? "line" : "position"
+    } ${position}, and none after it`;
+  return new CliError(known?.code ?? "import_failed", message + stored + advice, {
     cause: fatal,
     exitCode: known?.exitCode,
   });

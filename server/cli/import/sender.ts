@@ -7,10 +7,11 @@
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { rolePreference } from "../../wire/preferences.ts";
-import { roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
+import { roleInType } from "../../queues/formats/role_type.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
+import { batchBody, type BatchOperation } from "./batch_body.ts";
 
 /** A result of `POST /v1/batch`. */
 export interface OperationResult {
@@ -29,7 +30,7 @@ export interface OperationResult {
 
 interface Batch {
   readonly id: string;
-  readonly operations: readonly { readonly op: string }[];
+  readonly operations: readonly BatchOperation[];
   readonly results: OperationResult[];
 }
 
@@ -135,17 +136,18 @@ export class ImportSender {
       handlesOverload: true,
       headers: {
         "idempotency-key": `${kind}-${batch.id}-${indexes.length}-${indexes[0]}`,
+        "content-type": "application/json",
         "prefer": rolePreference + role,
         "ankylo-timeout": "60s",
       },
-      json: { operations: operations.map(withoutRoleType) },
+      body: batchBody(operations),
     } as const;
     try {
       const response = isRead
         ? parseExactJson(
           await (await this.#client.send("/v1/batch", {
             ...request,
-            headers: { "ankylo-timeout": "60s" },
+            headers: { "content-type": "application/json", "ankylo-timeout": "60s" },
             isReadOnly: true,
           })).text(),
         )

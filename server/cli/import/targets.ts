@@ -10,6 +10,7 @@ import { roleInType } from "../../queues/formats/role_type.ts";
 import type { CliError } from "../support/cli_error.ts";
 import { grouped, shorten, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
+import { batchOperationOf } from "./batch_body.ts";
 import { type Change, keyLabel } from "./changes.ts";
 import { type LimitOptions, rejectionChecker } from "./cluster_limits.ts";
 import { isJobChange, type JobChange, JobImport, withTakenAsJobs } from "./job_import.ts";
@@ -48,7 +49,7 @@ export function writingTarget(
     else report.deletedCount++;
   };
   const send = async (changes: readonly Change[]): Promise<Outcomes> => {
-    const results = await sender.send(changes.map(({ operation }) => operation));
+    const results = await sender.send(changes.map(batchOperationOf));
     return results.map((result, index) => [changes[index], result]);
   };
   const sendLocks = async (

@@ -1,15 +1,11 @@
 /**
- * Decodes a stream of text.
- *
- * A byte order mark or `--encoding` selects the encoding. Otherwise, UTF-16 is recognized by its zero
- * bytes, and the first non-ASCII text decides between UTF-8 and Windows-1252. Text that contradicts
- * that choice is replaced by a marker, so that only the affected records are rejected.
+ * Decodes a stream of text. A byte order mark or `--encoding` selects the encoding, and the default is UTF-8.
  *
  * @module
  */
-import { Buffer, isAscii, isUtf8 } from "node:buffer";
+import type { Buffer } from "node:buffer";
 import type { ByteInput } from "./byte_input.ts";
-import { InputError } from "./input_error.ts";
+import { EncodingError } from "./input_error.ts";
 import type { KeyTemplate } from "./key_template.ts";
 import type { FileFormat, ImportOptions } from "./options.ts";
 import type { SourceContext } from "./source.ts";
@@ -21,6 +17,10 @@ export interface TextInput {
   scan(): AsyncIterable<string>;
   /** The start of `texts`. */
   readonly head: string;
+  /** The size of the input before decompression, or 0 if unknown. */
+  readonly sizeBytes: number;
+  /** False if `scan` has ended early, for lack of temporary space. */
+  isScanComplete(): boolean;
   readonly format: FileFormat;
   readonly template: KeyTemplate | undefined;
   /** The number of lines or records that an earlier run imported. */
@@ -29,11 +29,10 @@ export interface TextInput {
   readonly context: SourceContext;
 }
 
-/** Stands for undecodable text. It is random so that no file contains it. */
-export const undecodable: string = `\uffff${crypto.randomUUID()}`;
-export const undecodableReason: string =
-  "the text is not UTF-8 throughout, or does not match the " +
-  "file's encoding; specify one with --encoding, such as --encoding windows-1252";
+/** The characters in which a zero byte is taken for a sign of another encoding. */
+const startLength = 1_024;
+const zeroAdvice = "The input has zero bytes, so it is binary data of an unknown format, or text " +
+  "that needs --encoding: utf-16le, utf-16be, or utf-8 if the zero bytes are data";
 
 /** Returns the input with notes that `isMuted` can suppress, for records that are only read for their keys. */
 export function withMutedNotes(input: TextInput, isMuted: () => boolean): TextInput {
@@ -44,23 +43,48 @@ export function withMutedNotes(input: TextInput, isMuted: () => boolean): TextIn
   return { ...input, context: { ...context, note } };
 }
 
-interface TextOptions {
-  readonly encoding?: string;
-  log(text: string): void;
-}
-
-/** Yields the text of the input without its byte order mark. */
-export async function* decodeText(input: ByteInput, options: TextOptions): AsyncGenerator<string> {
-  const encoding = markedEncoding(input.head) ?? options.encoding ?? unmarkedUtf16(input.head);
-  const texts = encoding === undefined || encoding === "utf-8"
-    ? decodeUtf8OrWestern(input.chunks, { ...options, encoding })
-    : decodeAs(input.chunks, encoding);
-  let isFirst = true;
-  for await (const text of texts) {
-    if (text === "") continue;
-    yield isFirst ? text.replace(/^\ufeff+/, "") : text;
-    isFirst = false;
+/**
+ * Yields the text of the input without its byte order mark.
+ *
+ * @param given The value of `--encoding`.
+ * @throws {EncodingError} at the first chunk with invalid bytes, none of which is yielded.
+ */
+export async function* decodeText(input: ByteInput, given?: string): AsyncGenerator<string> {
+  const marked = markedEncoding(input.head);
+  const encoding = marked ?? given ?? "utf-8";
+  const decoder = new TextDecoder(encoding, { fatal: true });
+  let line = 1;
+  let length = 0;
+  let previous: Uint8Array | undefined;
+  const decode = (chunk?: Uint8Array): string => {
+    let text: string;
+    try {
+      text = decoder.decode(chunk, { stream: chunk !== undefined });
+    } catch (cause) {
+      line += countLineFeeds(validStart(chunk, { encoding, previous }));
+      const advice = marked !== undefined
+        ? "although its byte order mark says so; save the file again"
+        : "so name its encoding, such as --encoding windows-1252, windows-1250 or shift_jis";
+      const message = `line ${line}: the text is not valid ${encoding.toUpperCase()}, ${advice}`;
+      throw new EncodingError("invalid_line", message, { cause });
+    }
+    // In UTF-16, ASCII is also valid UTF-8, but with a zero byte beside each character.
+    const isStart = length < startLength && (marked ?? given) === undefined;
+    if (isStart && text.slice(0, startLength - length).includes("\0")) {
+      throw new EncodingError("unsupported_format", zeroAdvice);
+    }
+    if (length === 0) text = text.replace(/^\ufeff+/, "");
+    line += countLineFeeds(text);
+    length += text.length;
+    previous = chunk;
+    return text;
+  };
+  for await (const chunk of input.chunks) {
+    const text = decode(chunk);
+    if (text !== "") yield text;
   }
+  const rest = decode();
+  if (rest !== "") yield rest;
 }
 
 export function countLineFeeds(text: string): number {
@@ -76,94 +100,13 @@ function markedEncoding(head: Buffer): string | undefined {
   return start === "efbbbf" ? "utf-8" : undefined;
 }
 
-function unmarkedUtf16(head: Buffer): string | undefined {
-  const zeros = [0, 0];
-  const sample = head.subarray(0, 1_024);
-  sample.forEach((byte, index) => zeros[index % 2] += Number(byte === 0));
-  if (Math.abs(zeros[0] - zeros[1]) <= sample.length / 8) return undefined;
-  return zeros[1] > zeros[0] ? "utf-16le" : "utf-16be";
-}
-
-async function* decodeAs(
-  chunks: AsyncIterable<Uint8Array>,
-  encoding: string,
-): AsyncGenerator<string> {
-  const strict = new TextDecoder(encoding, { fatal: true });
-  let line = 1;
-  const decode = (chunk?: Uint8Array) => {
-    try {
-      const text = strict.decode(chunk, { stream: chunk !== undefined });
-      line += countLineFeeds(text);
-      return text;
-    } catch (cause) {
-      line += countLineFeeds(new TextDecoder(encoding).decode(chunk).split("\ufffd", 1)[0]);
-      const message = `The text near line ${line} is not valid ${encoding}; check --encoding`;
-      throw new InputError("invalid_line", message, { cause });
-    }
-  };
-  for await (const chunk of chunks) yield decode(chunk);
-  yield decode();
-}
-
-async function* decodeUtf8OrWestern(
-  chunks: AsyncIterable<Uint8Array>,
-  { encoding, log }: TextOptions,
-): AsyncGenerator<string> {
-  const utf8 = new TextDecoder("utf-8", { ignoreBOM: true });
-  const western = new TextDecoder("windows-1252");
-  let line = 1;
-  for await (const bytes of wholeCharacters(chunks)) {
-    const isPlain = isAscii(bytes);
-    if (isPlain || (encoding !== western.encoding && isUtf8(bytes))) {
-      const text = utf8.decode(bytes);
-      if (!isPlain) encoding = utf8.encoding;
-      if (encoding === undefined) line += countLineFeeds(text);
-      yield text;
-      continue;
-    }
-    const lines = bytes.toString("latin1").split("\n");
-    const kinds = lines.map(classify);
-    if (encoding === undefined) {
-      const isWestern = !kinds.includes("utf-8") && !kinds.includes("unknown");
-      encoding = isWestern ? western.encoding : utf8.encoding;
-      if (isWestern) {
-        log(
-          `line ${
-            line + kinds.indexOf(encoding)
-          } is not UTF-8; reading the file as Windows-1252 (override with --encoding)`,
-        );
-      }
-    }
-    const decoded = (encoding === utf8.encoding ? utf8 : western).decode(bytes).split("\n");
-    yield decoded.map((text, index) =>
-      kinds[index] === "ascii" || kinds[index] === encoding
-        ? text
-        : text.replaceAll(encoding === utf8.encoding ? /\ufffd+/g : /[\x80-\uffff]+/g, undecodable)
-    ).join("\n");
-  }
-}
-
-/** Returns the likely encoding of a line, given with one character per byte. */
-function classify(line: string): string {
-  if (!/[\x80-\xff]/.test(line)) return "ascii";
-  if (isUtf8(Buffer.from(line, "latin1"))) return "utf-8";
-  // Unassigned bytes, whole words without ASCII, and UTF-8 letters are implausible in Western text.
-  const isOther = /[\x81\x8d\x8f\x90\x9d]|[\xc0-\xff]{5}|[\x80-\xff]{8}|\xc3[\x9f-\xbf]/.test(line);
-  return isOther ? "unknown" : "windows-1252";
-}
-
-/** Moves chunk boundaries so that they split neither a UTF-8 sequence nor a short line. */
-async function* wholeCharacters(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> {
-  let rest: Buffer = Buffer.alloc(0);
-  for await (const chunk of chunks) {
-    const bytes = Buffer.concat([rest, chunk]);
-    let end = bytes.lastIndexOf(0x0a) + 1;
-    if (end === 0 && bytes.length > 4_096) {
-      end = bytes.length - 1;
-      while (end > bytes.length - 4 && (bytes[end] & 0xc0) === 0x80) end--;
-    }
-    rest = bytes.subarray(end);
-    yield bytes.subarray(0, end);
-  }
-  yield rest;
+/** Returns the text of a chunk up to its first invalid bytes, which the decoder's error does not locate. */
+function validStart(
+  chunk: Uint8Array | undefined,
+  { encoding, previous }: { readonly encoding: string; readonly previous?: Uint8Array },
+): string {
+  const decoder = new TextDecoder(encoding);
+  // A character may have started there.
+  decoder.decode(previous, { stream: true });
+  return decoder.decode(chunk).split("\ufffd", 1)[0];
 }

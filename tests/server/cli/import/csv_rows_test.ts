@@ -1,5 +1,5 @@
 import { deepEqual, match } from "node:assert/strict";
-import { parseRows, readRows, type Row } from "../../../../server/cli/import/csv_rows.ts";
+import { readRows, type Row } from "../../../../server/cli/import/csv_rows.ts";
 import * as fc from "../../../support/fast_check.ts";
 
 async function outcomeOf(chunks: AsyncIterable<Row[]>): Promise<unknown[]> {
@@ -12,7 +12,7 @@ async function outcomeOf(chunks: AsyncIterable<Row[]>): Promise<unknown[]> {
   return outcome;
 }
 
-Deno.test("readRows agrees with csv-parse wherever chunks end", async () => {
+Deno.test("readRows yields the same rows wherever chunks end", async () => {
   const pieces = ["a", "é", " ", ",", ",", '"', '"b"', '"c""\nd"', "\n", "\r\n", "\r"];
   const chunk = fc.array(fc.nat(pieces.length - 1)).map((picks) =>
     picks.map((at) => pieces[at]).join("")
@@ -20,10 +20,10 @@ Deno.test("readRows agrees with csv-parse wherever chunks end", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(chunk), fc.nat(3), async (texts, kind) => {
       const dialect = { delimiter: ",", hasQuotes: kind !== 0, isPadded: kind === 1 };
-      const options = { dialect, sizeBytesMax: 1_000, line: 1 };
+      const options = { dialect, sizeBytesMax: 1_000 };
       deepEqual(
         await outcomeOf(readRows(texts, options)),
-        await outcomeOf(parseRows(ReadableStream.from([texts.join("")]), options)),
+        await outcomeOf(readRows([texts.join("")], options)),
       );
     }),
     { numRuns: 500, seed: 1 },
@@ -39,4 +39,16 @@ Deno.test("readRows refuses an unclosed quote that swallows rows, with any line 
       /^line 1: a quoted/,
     );
   }
+});
+
+Deno.test("readRows numbers rows by their first line, and marks quoted cells", async () => {
+  const dialect = { delimiter: ",", hasQuotes: true, isPadded: false, comment: "#" };
+  const text = 'title\r\n# note\r\na,"b\r\nc"\r\n\r\n"d""",e,f\r\n';
+  const rows = await outcomeOf(readRows([...text], { dialect, sizeBytesMax: 99 })) as Row[];
+  deepEqual(rows.map(({ line, cells, quoted }) => [line, cells, Object.keys(quoted ?? [])]), [
+    [1, ["title"], []],
+    [3, ["a", "b\r\nc"], ["1"]],
+    [6, ['d"', "e", "f"], ["0"]],
+  ]);
+  deepEqual(rows.map(({ isMultiline }) => isMultiline), [false, true, false]);
 });

@@ -17,8 +17,7 @@ const spellings: Readonly<Record<string, Input>> = {
   "a BOM and CRLF": `\ufeff${csv.replaceAll("\n", "\r\n")}`,
   "CR": csv.replaceAll("\n", "\r"),
   "UTF-16LE": Buffer.from(`\ufeff${csv}`, "utf16le"),
-  "UTF-16BE without a BOM": Buffer.from(records.join("\n"), "utf16le").swap16(),
-  "Windows-1252": latin1(csv.replace("€", "\x80")),
+  "UTF-16BE": Buffer.from(`\ufeff${records.join("\n")}`, "utf16le").swap16(),
   "semicolons and decimal commas": csv.replaceAll(",", ";").replace("1234.50", "1.234,50"),
   "a title and empty rows": `Prices; all cities,,,\nSorted by,id\n\n${csv},,,\n\n`,
   "padding": csv.replaceAll(",", ", "),
@@ -51,6 +50,32 @@ const ambiguities: readonly (readonly [Input, RegExp, string, string])[] = [
     "--encoding cp1251",
     '{"id":1,"n":"Москва"}',
   ],
+  [
+    latin1("id,n\r\n1,K\xf6ln \x80"),
+    /line 2: .*--encoding/,
+    "--encoding windows-1252",
+    '{"id":1,"n":"Köln €"}',
+  ],
+  [
+    latin1("id,n\r\n1,Dvo\xf8\xe1k\r\n"),
+    /line 2: .*--encoding/,
+    "--encoding windows-1250",
+    '{"id":1,"n":"Dvořák"}',
+  ],
+  [
+    latin1("id,n\n1,\x93\x8c\x8b\x9e\x95\x5c"),
+    /line 2: .*--encoding/,
+    "--encoding shift_jis",
+    '{"id":1,"n":"東京表"}',
+  ],
+  [
+    Buffer.from("上,id\n名,1", "utf16le"),
+    /--encoding/,
+    "--encoding utf-16le",
+    '{"上":"名","id":1}',
+  ],
+  [Buffer.from('{"id":1}', "utf16le").swap16(), /--encoding/, "--encoding utf-16be", '{"id":1}'],
+  ["id,n\n1,a\0", /zero bytes.*--encoding/, "--encoding utf-8", '{"id":1,"n":"a\\u0000"}'],
   ['{"a":[1],"data":[{"id":1}]}', /line 1: .*--records data/, "--records data", '{"id":1}'],
 ];
 for (const [input, message, flags, value] of ambiguities) {
@@ -77,8 +102,8 @@ const failures: readonly (readonly [string, Input, string, RegExp, string[]])[] 
     "mixed encodings",
     latin1('{"id":"\xc3\xb6"}\n{"id":"\xf6"}\n{"id":3}'),
     byId,
-    /^line 2: .*--encoding/,
-    ["ö", "3"],
+    /line 2: .*--encoding/,
+    ["ö"],
   ],
   [
     "a line after skipped ones",

@@ -108,9 +108,9 @@ Deno.test("export --columns round-trips through import, and writes the format th
     }
     deepEqual([...(await Deno.readFile(`${folder}/a.csv`)).slice(0, 3)], [0xef, 0xbb, 0xbf]);
     for (
-      const [name, start, ...flags] of [
-        ["b.JSON", "[\n{", "--format", "ndjson"],
-        ["b.tsv", "key\tkeyBase64\t", "--format", "ndjson"],
+      const [name, start] of [
+        ["b.JSON", "[\n{"],
+        ["b.tsv", "key\tkeyBase64\t"],
         ["b.csv.GZ", "key,keyBase64,"],
         ["b.gz", '{"key"'],
         ["b.bak", '{"key"'],
@@ -122,7 +122,7 @@ Deno.test("export --columns round-trips through import, and writes the format th
       const text = new TextDecoder().decode(/gz$/i.test(name) ? gunzipSync(bytes) : bytes);
       equal(text.slice(0, start.length), start);
       match(
-        (await run(["import", path, "--verify", ...flags])).stdout,
+        (await run(["import", path, "--verify"])).stdout,
         /16 entries: 0 missing, 0 d/,
       );
     }
