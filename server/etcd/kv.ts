@@ -76,9 +76,9 @@ export const kvMethods: readonly Method[] = [{
       smallRequestSizeBytesMax,
       (requestDeleteRange) => classify(call, txnOf({ requestDeleteRange })),
     );
-    const store = new RequestStore(call.exchange);
+    const store = new RequestStore(call);
     validateTxn(txnOf({ requestDeleteRange }), call.exchange.caller.rights);
-    return await store.answer(call, "DeleteRangeResponse", async () => {
+    return await store.answer( "DeleteRangeResponse", async () => {
       const { revision, ...result } = await deleteRange(requestDeleteRange, store);
       call.exchange.hasOnlyRead = store.committedAt === undefined;
       return { header: call.headers.of(revision), ...result };
@@ -97,8 +97,8 @@ export const kvMethods: readonly Method[] = [{
       sizeBytesMax,
       (txn) => classify(call, txn),
     );
-    const store = new RequestStore(call.exchange);
-    return await store.answer(call, "TxnResponse", () => run(call, txn, store));
+    const store = new RequestStore(call);
+    return await store.answer( "TxnResponse", () => run(call, txn, store));
   },
 }, {
   name: "KV/Compact",
@@ -151,7 +151,7 @@ function answerRange(call: Call, request: RangeRequest): MaybePromise<Response> 
   validateRange(request, exchange.caller.rights);
   if (request.serializable) exchange.stalenessMsMax = Infinity;
   else checkRole(exchange, "etcdCall");
-  const store = new RequestStore(exchange);
+  const store = new RequestStore(call);
   const key = typeof read === "string" && request.revision === 0n ? read : undefined;
   const respond = (snapshot: Snapshot): MaybePromise<object> =>
     snapshot.disposeAfter(() =>
@@ -160,7 +160,7 @@ function answerRange(call: Call, request: RangeRequest): MaybePromise<Response> 
         return { header: headers.of(snapshot.version), encoded, kvs, more, count };
       })
     );
-  return store.answer(call, "RangeResponse", () => {
+  return store.answer( "RangeResponse", () => {
     const snapshot = (key === undefined ? undefined : keySnapshotNow(store, key)) ??
       (request.serializable
         ? store.shared.serializable.snapshot(txnOf({ requestRange: request }), store)
@@ -170,9 +170,8 @@ function answerRange(call: Call, request: RangeRequest): MaybePromise<Response> 
 }
 
 function answerPut(call: Call, requestPut: PutRequest): MaybePromise<Response> {
-  const store = new RequestStore(call.exchange);
+  const store = new RequestStore(call);
   return store.answer(
-    call,
     "PutResponse",
     () =>
       run(call, txnOf({ requestPut }), store).then(({ responses }) =>

@@ -16,6 +16,7 @@ import { RequestError } from "../wire/errors.ts";
 import { andThen, type MaybePromise } from "./and_then.ts";
 import type { Call } from "./call.ts";
 import { encodeEntries, encodeInSteps, type ResponseName } from "./large_response.ts";
+import type { KeyValue } from "./requests.ts";
 import { SerializableReads } from "./serializable.ts";
 import type { Store } from "./snapshot.ts";
 import { Turns } from "./turns.ts";
@@ -59,14 +60,15 @@ export class RequestStore implements Store {
   readonly shared: SharedState;
   /** The version of its commit, if any. */
   committedAt: number | undefined;
-  encode: Store["encode"];
+  readonly #call: Call;
   readonly #exchange: MainExchange;
   readonly #sizeBytesMax: number;
   #keptBytes = 0;
   #isInPieces = false;
 
-  constructor(exchange: MainExchange) {
-    this.#exchange = exchange;
+  constructor(call: Call) {
+    this.#call = call;
+    const exchange = this.#exchange = call.exchange;
     ({ database: this.database, clock: this.clock } = exchange.context);
     this.shared = sharedStateOf(exchange.context);
     this.#sizeBytesMax = Math.min(
@@ -142,17 +144,19 @@ export class RequestStore implements Store {
     work.resize(totalBytes);
   }
 
+  encode(kvs: readonly KeyValue[]): Uint8Array {
+    // Only `encodeInSteps` knows encoded entries.
+    this.#isInPieces = true;
+    return encodeEntries(kvs, this.#call.isJson);
+  }
+
   forget(): void {
     this.#keptBytes = 0;
   }
 
   /** Returns the response with the result of some work, which is repeated if it lacks memory before it commits. */
-  answer(call: Call, name: ResponseName, work: () => MaybePromise<object>): MaybePromise<Response> {
-    this.encode = (kvs) => {
-      // Only `encodeInSteps` knows encoded entries.
-      this.#isInPieces = true;
-      return encodeEntries(kvs, call.isJson);
-    };
+  answer(name: ResponseName, work: () => MaybePromise<object>): MaybePromise<Response> {
+    const call = this.#call;
     const respond = (fields: object): MaybePromise<Response> => {
       if (!this.#isInPieces) return call.answer(name, fields);
       const encoding = runSteps(encodeInSteps(name, fields, call.isJson), this.clock);
@@ -161,7 +165,7 @@ export class RequestStore implements Store {
     const retry = async (error: unknown): Promise<Response> => {
       if (!(error instanceof ShortageError)) throw error;
       await this.#exchange.resources.memory.waitAfter(error);
-      return await this.answer(call, name, work);
+      return await this.answer(name, work);
     };
     let fields: MaybePromise<object>;
     try {

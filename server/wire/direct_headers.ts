@@ -15,13 +15,17 @@ type UsedMembers = "get" | "has" | "append" | "set" | "delete";
 /** The parts of `Headers` that the pipeline uses. Every name must be in lower case. */
 export class DirectHeaders implements Pick<Headers, UsedMembers> {
   list: HeaderList;
+  /** One bit for each length of a name, modulo 32. Most headers that a request is asked for are absent. */
+  #lengths = 0;
 
   /** @param list It takes the list over, but never changes a field. */
   constructor(list: HeaderList) {
     this.list = list;
+    for (let at = 0; at < list.length; at++) this.#lengths |= 1 << list[at][0].length;
   }
 
   get(name: string): string | null {
+    if ((this.#lengths & 1 << name.length) === 0) return null;
     const { list } = this;
     let value: string | null = null;
     for (let at = 0; at < list.length; at++) {
@@ -38,6 +42,7 @@ export class DirectHeaders implements Pick<Headers, UsedMembers> {
   }
 
   append(name: string, value: string): void {
+    this.#lengths |= 1 << name.length;
     this.list.push([name, value]);
   }
 
