@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Clock, latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
+import { type Clock, latin1Decode } from "../../storage/env/mod.ts";
 import type { AppDatabase } from "../http/context.ts";
 import {
   type Command,
@@ -21,6 +21,7 @@ import {
   writeCountersOf,
 } from "../node/mod.ts";
 import type { RequestUsage } from "../telemetry/request_usage.ts";
+import { keyField } from "../wire/protobuf_encoder.ts";
 import type { MaybePromise } from "./and_then.ts";
 import { etcdError } from "./errors.ts";
 import type { KeySpan, KeyValue } from "./requests.ts";
@@ -216,7 +217,7 @@ export function isOneKey({ start, end }: Span): boolean {
 export function keyValueOf(key: string, value: StoredValue): KeyValue {
   const { createdAt, writeCount } = writeCountersOf(value);
   return {
-    key: latin1Bytes(key),
+    key: keyField(key),
     createRevision: BigInt(createdAt),
     modRevision: BigInt(value.version),
     version: BigInt(writeCount),

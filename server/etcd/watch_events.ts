@@ -4,8 +4,8 @@
  * @module
  */
 import { BinaryReader } from "npm:@bufbuild/protobuf@2.17.0/wire";
-import { latin1Bytes } from "../../storage/env/mod.ts";
 import type { WatchEvent } from "../node/mod.ts";
+import { keyField } from "../wire/protobuf_encoder.ts";
 import { framed } from "./call.ts";
 import { encodeMessage, messageJson } from "./messages.ts";
 import { keyValueOf } from "./snapshot.ts";
@@ -75,6 +75,6 @@ function keepEncodings(events: readonly WatchEvent[]): void {
 function fieldsOf({ key, version, value, previous }: WatchEvent): object {
   const prevKv = previous && keyValueOf(key, previous);
   return value === undefined
-    ? { type: typeDelete, kv: { key: latin1Bytes(key), modRevision: BigInt(version) }, prevKv }
+    ? { type: typeDelete, kv: { key: keyField(key), modRevision: BigInt(version) }, prevKv }
     : { type: 0, kv: keyValueOf(key, value), prevKv };
 }

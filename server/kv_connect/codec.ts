@@ -8,11 +8,12 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { type DescMessage, fromBinary, ScalarType } from "npm:@bufbuild/protobuf@2.17.0";
 import { BinaryReader, WireType } from "npm:@bufbuild/protobuf@2.17.0/wire";
-import { latin1Bytes, latin1Decode, MalformedBytesError } from "../../storage/env/mod.ts";
+import { latin1Decode, MalformedBytesError } from "../../storage/env/mod.ts";
 import type { AtomicWrite, KvEntry, ReadRange, WriteOutcome } from "../wire/kv_messages.ts";
-import { type Encoder, encoderOf } from "../wire/protobuf_encoder.ts";
+import { type Encoder, encoderOf, keyField } from "../wire/protobuf_encoder.ts";
 import { registryOf, schemaIn } from "../wire/protobuf_schema.ts";
 
 const messages = {
@@ -192,12 +193,14 @@ function keyOf(bytes: Uint8Array): string {
 }
 
 function fieldsOf({ key, value, encoding, version }: KvEntry): object {
-  return { key: latin1Bytes(key), value, encoding, versionstamp: versionstampOf(version) };
+  return { key: keyField(key), value, encoding, versionstamp: versionstampOf(version) };
 }
 
 /** Returns a version in eight bytes, big-endian, followed by two zeros. */
 function versionstampOf(version: number): Uint8Array {
-  const bytes = new Uint8Array(versionstampSizeBytes);
-  for (let at = 7; at >= 0; at--, version = Math.floor(version / 256)) bytes[at] = version % 256;
+  const bytes = Buffer.allocUnsafe(versionstampSizeBytes);
+  bytes.writeUInt32BE(Math.floor(version / 2 ** 32), 0);
+  bytes.writeUInt32BE(version >>> 0, 4);
+  bytes.writeUInt16BE(0, 8);
   return bytes;
 }

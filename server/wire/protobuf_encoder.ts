@@ -6,9 +6,10 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { type DescField, type DescMessage, ScalarType } from "npm:@bufbuild/protobuf@2.17.0";
 import { BinaryWriter, WireType } from "npm:@bufbuild/protobuf@2.17.0/wire";
-import { invariant } from "../../storage/env/mod.ts";
+import { invariant, latin1Encode } from "../../storage/env/mod.ts";
 
 /** Returns the encoding of a message, after a copy of `prefix`. Fields may be left out, and others are ignored. */
 export type Encoder = (fields: object, prefix?: Uint8Array) => Uint8Array<ArrayBuffer>;
@@ -44,6 +45,13 @@ export function encoderOf(schema: DescMessage): Encoder {
     if (bytes.length <= reusedSizeBytesMax) idleWriter = writer;
     return bytes;
   };
+}
+
+/** Returns a key for a `bytes` field. It shares a pool, since an array of its own costs ten times as much. */
+export function keyField(key: string): Uint8Array {
+  const bytes = Buffer.allocUnsafe(key.length);
+  latin1Encode(key, bytes, 0);
+  return bytes;
 }
 
 function messageWriteOf(schema: DescMessage): Write<Fields> {
