@@ -78,7 +78,7 @@ export const kvMethods: readonly Method[] = [{
     );
     const store = new RequestStore(call);
     validateTxn(txnOf({ requestDeleteRange }), call.exchange.caller.rights);
-    return await store.answer( "DeleteRangeResponse", async () => {
+    return await store.answer("DeleteRangeResponse", async () => {
       const { revision, ...result } = await deleteRange(requestDeleteRange, store);
       call.exchange.hasOnlyRead = store.committedAt === undefined;
       return { header: call.headers.of(revision), ...result };
@@ -98,7 +98,7 @@ export const kvMethods: readonly Method[] = [{
       (txn) => classify(call, txn),
     );
     const store = new RequestStore(call);
-    return await store.answer( "TxnResponse", () => run(call, txn, store));
+    return await store.answer("TxnResponse", () => run(call, txn, store));
   },
 }, {
   name: "KV/Compact",
@@ -160,7 +160,7 @@ function answerRange(call: Call, request: RangeRequest): MaybePromise<Response> 
         return { header: headers.of(snapshot.version), encoded, kvs, more, count };
       })
     );
-  return store.answer( "RangeResponse", () => {
+  return store.answer("RangeResponse", () => {
     const snapshot = (key === undefined ? undefined : keySnapshotNow(store, key)) ??
       (request.serializable
         ? store.shared.serializable.snapshot(txnOf({ requestRange: request }), store)
@@ -180,7 +180,7 @@ function answerPut(call: Call, requestPut: PutRequest): MaybePromise<Response> {
   );
 }
 
-async function run(
+function run(
   { exchange, headers, refusesWrites }: Call,
   txn: TxnRequest,
   store: RequestStore,
@@ -188,20 +188,21 @@ async function run(
   const reads = readsOf(txn);
   exchange.touched = reads;
   exchange.resources.countOperations(validateTxn(txn, exchange.caller.rights));
+  const isLinearizable = !isSerializable(txn);
   const headerOf = (revision: number): object => {
-    if (store.committedAt === undefined) exchange.sawVersion(revision, reads.at(0) ?? {});
+    const hasOnlyRead = store.committedAt === undefined;
+    if (hasOnlyRead) exchange.sawVersion(revision, reads.at(0) ?? {});
+    if (isLinearizable) exchange.hasOnlyRead = hasOnlyRead;
     return headers.of(revision);
   };
-  if (!isSerializable(txn)) {
+  if (isLinearizable) {
     checkRole(exchange, "etcdCall");
     if (refusesWrites) throw noLeaderError();
-    const response = await runTxn(txn, store, headerOf);
-    exchange.hasOnlyRead = store.committedAt === undefined;
-    return response;
+    return runTxn(txn, store, headerOf);
   }
   exchange.stalenessMsMax = Infinity;
-  using snapshot = await store.shared.serializable.snapshot(txn, store);
-  return await readTxn(txn, snapshot, headerOf);
+  return store.shared.serializable.snapshot(txn, store)
+    .then((snapshot) => snapshot.disposeAfter(() => readTxn(txn, snapshot, headerOf)));
 }
 
 /** Returns the keys and ranges that a transaction may read, for the audit log. */

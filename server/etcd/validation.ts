@@ -32,7 +32,8 @@ interface Survey {
   /** Compares and operations, including nested ones. */
   count: number;
   hasDuplicate: boolean;
-  readonly accesses: ["read" | "write", Span][];
+  /** Undefined for a token with all permissions. */
+  readonly accesses: ["read" | "write", Span][] | undefined;
 }
 
 /** etcd's default limit is 128 in each list. */
@@ -40,10 +41,10 @@ const operationCountMax = 1_024;
 
 /** Returns the number of compares and operations. @throws {RequestError} */
 export function validateTxn(txn: TxnRequest, rights: Rights): number {
-  const survey: Survey = { count: 0, hasDuplicate: false, accesses: [] };
+  const survey: Survey = { count: 0, hasDuplicate: false, accesses: rights.isAll ? undefined : [] };
   surveyTxn(txn, survey);
   if (survey.hasDuplicate) throw etcdError("duplicateKey");
-  for (const [level, span] of rights.isAll ? [] : survey.accesses) {
+  for (const [level, span] of survey.accesses ?? []) {
     if (!isEmpty(span)) rights.checkRange(level, span);
   }
   return survey.count;
@@ -77,48 +78,60 @@ function surveyTxn({ compare, success, failure }: TxnRequest, survey: Survey): W
   survey.count += compare.length + success.length + failure.length;
   if (survey.count > operationCountMax) throw etcdError("tooManyOperations");
   for (const one of compare) {
-    survey.accesses.push(["read", checkedSpan(one)]);
+    const span = checkedSpan(one);
+    survey.accesses?.push(["read", span]);
     if (one.target in compareFields && one.result >= 0 && one.result <= CompareResult.notEqual) {
       continue;
     }
     throw new RequestError("invalid_request", "A compare has an unknown target or result");
   }
   // Only one branch runs, so the two may write the same keys.
-  const [first, second] = [surveyBranch(success, survey), surveyBranch(failure, survey)];
-  return { puts: [...first.puts, ...second.puts], deletes: [...first.deletes, ...second.deletes] };
+  const writes = surveyBranch(success, survey);
+  return failure.length === 0 ? writes : addWrites(writes, surveyBranch(failure, survey));
 }
 
 function surveyBranch(operations: readonly RequestOp[], survey: Survey): Writes {
-  const all: Writes = { puts: [], deletes: [] };
-  for (const operation of operations) {
-    const own = surveyOperation(operation, survey);
+  if (operations.length === 0) return { puts: [], deletes: [] };
+  const all = surveyOperation(operations[0], survey);
+  for (let at = 1; at < operations.length; at++) {
+    const own = surveyOperation(operations[at], survey);
     survey.hasDuplicate ||= own.puts.some((key) => all.puts.includes(key)) ||
       deletesPut(all, own) || deletesPut(own, all);
-    all.puts.push(...own.puts);
-    all.deletes.push(...own.deletes);
+    addWrites(all, own);
   }
+  return all;
+}
+
+function addWrites(all: Writes, { puts, deletes }: Writes): Writes {
+  all.puts.push(...puts);
+  all.deletes.push(...deletes);
   return all;
 }
 
 function surveyOperation(operation: RequestOp, survey: Survey): Writes {
   const { requestRange: range, requestPut: put, requestDeleteRange: deletion, requestTxn: txn } =
     operation;
-  if ([range, put, deletion, txn].filter((one) => one !== undefined).length !== 1) {
+  const count = Number(range !== undefined) + Number(put !== undefined) +
+    Number(deletion !== undefined) + Number(txn !== undefined);
+  if (count !== 1) {
     throw new RequestError("invalid_request", "An operation needs exactly one request");
   }
   if (txn !== undefined) return surveyTxn(txn, survey);
-  const writes: Writes = { puts: [], deletes: [] };
-  if (range !== undefined) {
-    survey.accesses.push(["read", checkedRange(range)]);
-  } else if (put !== undefined) {
+  if (put !== undefined) {
     const key = checkedPut(put);
-    survey.accesses.push(["write", { start: key, end: `${key}\0` }]);
-    writes.puts.push(key);
-  } else if (deletion !== undefined) {
-    writes.deletes.push(checkedSpan(deletion));
-    survey.accesses.push(["write", writes.deletes[0]]);
+    survey.accesses?.push(["write", { start: key, end: `${key}\0` }]);
+    return { puts: [key], deletes: [] };
   }
-  return writes;
+  if (deletion !== undefined) {
+    const span = checkedSpan(deletion);
+    survey.accesses?.push(["write", span]);
+    return { puts: [], deletes: [span] };
+  }
+  if (range !== undefined) {
+    const span = checkedRange(range);
+    survey.accesses?.push(["read", span]);
+  }
+  return { puts: [], deletes: [] };
 }
 
 function checkedRange(range: RangeRequest): Span {
