@@ -57,8 +57,8 @@ export function isScopeDiscovery(route: RouteDescription, exchange: Exchange): b
   const { database } = exchange.context;
   const { retryScope } = database;
   if (retryScope === undefined || retryScope.id === requested) return false;
-  return database.role.name === "rehearsal" ||
-    (exchange.header(header) === null && route.headers?.includes("Idempotency-Key") === true);
+  // Clients rely on no write being executed while it asks, even one that keeps no idempotency record.
+  return database.role.name === "rehearsal" || exchange.header(header) === null;
 }
 
 /** Responds to such a write without executing it. */

@@ -58,6 +58,16 @@ Deno.test("a retry scope does not hold for a token with another name", () =>
     const [, scope] = await put(secret, { prefer: "retry-scope" });
     deepEqual(await put(secret, { [header]: scope }), [200, ""]);
     equal((await put("root", { [header]: scope }))[0], 503);
+    // These routes keep no idempotency record.
+    for (const [method, path] of [["POST", "queues/q/purge"], ["DELETE", "leases/0"]]) {
+      const headers = {
+        authorization: "Bearer root",
+        "idempotency-key": "2",
+        prefer: "retry-scope",
+      };
+      const response = await fetch(`${url}/v1/${path}`, { method, headers });
+      equal((await response.json()).code, "retry_scope_required", path);
+    }
   }, { accessToken: "root" }));
 
 for (const code of ["read_only", "no_leader"]) {
