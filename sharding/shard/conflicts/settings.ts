@@ -121,7 +121,9 @@ export function withNewPast(
   if (links === undefined) return journal;
   const { version: before, isRestored: _, ...old } = links;
   const identity = createHash("sha256").update(`${clusterId} ${to}`).digest().readUIntBE(0, 6) || 1;
-  const settings = JSON.stringify({ ...old, pasts: [...old.pasts, { identity, after: to }] });
+  const pasts = [...old.pasts, { identity, after: to }];
+  // The settings of an earlier release may not be exact, and none are declared until a link is resumed.
+  const settings = JSON.stringify({ ...old, pasts, ...old.name !== "" && { isExact: true } });
   const version = Math.max(to, journal[journal.length - 1].version) + 1;
   return [...journal, declaredAt({ action: "set_links", prefix: "", before, settings }, version)];
 }

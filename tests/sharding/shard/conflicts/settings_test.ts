@@ -28,6 +28,14 @@ Deno.test("linksOf() has the last settings, and a new past after a restore", () 
   equal(linksOf(catalog, { after: version - 3, before: version - 1 })?.isRestored, false);
 });
 
+Deno.test("a restore makes the link settings of an earlier release exact", () => {
+  const shard = new IndexedShard();
+  shard.run(setLinks({ ...settingsOf(1), isExact: undefined }));
+  const { catalog, lastVersion: to } = shard.replica;
+  const declarations = withNewPast(catalog.declarations ?? [], { to, clusterId: "a" });
+  same([linksOf(catalog)?.isExact, linksOf({ declarations })?.isExact], [undefined, true]);
+});
+
 Deno.test("identityAt() gives a past the versions above its start", () => {
   const pasts = [{ identity: 7, after: 0 }, { identity: 8, after: 10 }];
   same([1, 10, 11].map((version) => identityAt({ pasts }, version)), [7, 7, 8]);
