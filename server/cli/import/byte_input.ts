@@ -24,7 +24,8 @@ export interface ByteInput {
 }
 
 const headSizeBytesMin = 20;
-const chunkSizeBytes = 65_536;
+/** Small, so that few of the records of a chunk outlive a garbage collection. */
+const chunkSizeBytes = 16_384;
 
 export async function openBytes(
   name: string,
@@ -104,7 +105,7 @@ export async function peek<Item>(
 async function* gunzip(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   try {
     // Errors reach the iterator, so the callback has nothing to do.
-    yield* pipeline(Readable.from(chunks), createGunzip({ chunkSize: chunkSizeBytes }), () => {});
+    yield* pipeline(Readable.from(chunks), createGunzip({ chunkSize: 4 * chunkSizeBytes }), () => {});
   } catch (cause) {
     const message = `The gzip data is truncated or corrupt: ${(cause as Error).message}`;
     throw new InputError("import_failed", message, { cause });
