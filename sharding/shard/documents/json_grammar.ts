@@ -23,7 +23,7 @@ export const Mark = {
 export const JsonFault = { invalid: -1, tooDeep: -2 } as const;
 
 const { invalid, tooDeep } = JsonFault;
-const { quote, arrayStart, arrayEnd, objectStart, objectEnd } = Mark;
+const { quote, colon, comma: separator, arrayStart, arrayEnd, objectStart, objectEnd } = Mark;
 const [beforeValue, beforeFirstItem, beforeName, beforeFirstName, beforeColon, afterValue] = [
   0,
   1,
@@ -148,11 +148,9 @@ export function checkedEnd(bytes: Uint8Array, start: number, depthMax: number): 
   if (depthMax < 0) return tooDeep;
   const first = bytes[start];
   if (first === quote) return stringEnd(bytes, start);
-  if (first !== objectStart && first !== arrayStart) {
-    return tokenEnd(bytes, start + 1, table[beforeValue << 8 | first]);
-  }
-  const end = scanner.reset(depthMax).scan(bytes, start, bytes.length);
-  return end < 0 || scanner.isComplete ? end : invalid;
+  if (first === objectStart || first === arrayStart) return containerEnd(bytes, start, depthMax);
+  const state = table[beforeValue << 8 | first];
+  return state > afterValue && state < stateCountMax ? tokenEnd(bytes, start + 1, state) : invalid;
 }
 
 /** Returns the end of the member's name at `start`. */
@@ -163,15 +161,15 @@ export function nameEnd(bytes: Uint8Array, start: number): number {
 /** Returns the start of a member's value, given the result of `nameEnd`. */
 export function memberValueStart(bytes: Uint8Array, afterName: number): number {
   if (afterName < 0) return afterName;
-  const at = tokenStart(bytes, afterName);
-  return table[beforeColon << 8 | bytes[at]] === beforeValue ? tokenStart(bytes, at + 1) : invalid;
+  const at = bytes[afterName] === colon ? afterName : spaceEnd(bytes, afterName);
+  return bytes[at] === colon ? tokenStart(bytes, at + 1) : invalid;
 }
 
 /** Returns the start of the next element or member, or the position of `closing`, given the end of a value. */
 export function nextItemStart(bytes: Uint8Array, valueEnd: number, closing: number): number {
   if (valueEnd < 0) return valueEnd;
   const at = tokenStart(bytes, valueEnd);
-  if (table[afterValue << 8 | bytes[at]] !== comma) return bytes[at] === closing ? at : invalid;
+  if (bytes[at] !== separator) return bytes[at] === closing ? at : invalid;
   const next = tokenStart(bytes, at + 1);
   return bytes[next] === closing ? invalid : next;
 }
@@ -181,6 +179,11 @@ function tokenStart(bytes: Uint8Array, start: number): number {
   return bytes[start] > 0x20 ? start : spaceEnd(bytes, start);
 }
 
+function containerEnd(bytes: Uint8Array, start: number, depthMax: number): number {
+  const end = scanner.reset(depthMax).scan(bytes, start, bytes.length);
+  return end < 0 || scanner.isComplete ? end : invalid;
+}
+
 function stringEnd(bytes: Uint8Array, start: number): number {
   const at = plainEnd(bytes, start + 1);
   return bytes[at] === quote ? at + 1 : tokenEnd(bytes, at, inString);
@@ -188,7 +191,6 @@ function stringEnd(bytes: Uint8Array, start: number): number {
 
 /** Returns the end of a string, number or literal whose bytes before `start` have led to a state. */
 function tokenEnd(bytes: Uint8Array, start: number, startState: number): number {
-  if (startState <= afterValue || startState >= stateCountMax) return invalid;
   let state = startState;
   let at = start;
   for (; at < bytes.length; at++) {
