@@ -105,7 +105,11 @@ export async function peek<Item>(
 async function* gunzip(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   try {
     // Errors reach the iterator, so the callback has nothing to do.
-    yield* pipeline(Readable.from(chunks), createGunzip({ chunkSize: 4 * chunkSizeBytes }), () => {});
+    yield* pipeline(
+      Readable.from(chunks),
+      createGunzip({ chunkSize: 4 * chunkSizeBytes }),
+      () => {},
+    );
   } catch (cause) {
     const message = `The gzip data is truncated or corrupt: ${(cause as Error).message}`;
     throw new InputError("import_failed", message, { cause });

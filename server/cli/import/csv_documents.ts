@@ -124,14 +124,16 @@ function flatBuilder(
   const laterLabels = labels.map((label) => `,${label}`);
   const isUnnamed = names.map((name, index) => name === `column${index + 1}`);
   return ({ cells, quoted }) => {
-    let fields = "";
+    // One join leaves far less garbage than a concatenation for each cell.
+    const parts = ["{"];
     for (let index = 0; index < names.length; index++) {
       const cell = cells[index] ?? "";
       if (cell === "" && isUnnamed[index]) continue;
-      fields += (fields === "" ? labels[index] : laterLabels[index]) +
-        values[index](cell, quoted?.[index] === true);
+      const label = parts.length === 1 ? labels[index] : laterLabels[index];
+      parts.push(label, values[index](cell, quoted?.[index] === true));
     }
-    return `{${fields}}`;
+    parts.push("}");
+    return parts.join("");
   };
 }
 

@@ -132,6 +132,9 @@ async function bestCandidate(input: TextInput): Promise<Candidate | undefined> {
   const declared = options.delimiter ?? /^"?sep=(.)"?[\r\n]/i.exec(head)?.[1];
   const candidates: Candidate[] = [];
   for (const delimiter of declared ?? (format === "tsv" ? "\t,;|" : ",;\t|")) {
+    const hasHeader = options.columns === undefined && candidates.some((one) => one.matchCount > 0);
+    // With one column, it could not do better.
+    if (hasHeader && !head.includes(delimiter)) continue;
     const dialect = { delimiter, isPadded: false, hasQuotes, comment };
     const found = await tryDialect(dialect, input);
     const isPadded = found !== undefined && found.header.cells.length > 1 &&

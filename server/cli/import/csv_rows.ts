@@ -57,6 +57,7 @@ export async function* readRows(
     relax_column_count: true,
     relax_quotes: true,
   });
+  trimFieldContext(parser);
   const rows: Row[] = [];
   let error: InputError | undefined;
   let line = 1;
@@ -114,6 +115,18 @@ export async function* readRows(
   if (error === undefined) await feed();
   yield rows;
   if (error !== undefined) throw error;
+}
+
+/**
+ * Gives `cast` only the facts that it reads. csv-parse copies all its counters three times for each cell, which takes
+ * a third of its time in a wide table. No option avoids that, and the rows are the same without this.
+ */
+function trimFieldContext(parser: Csv.Parser): void {
+  const { api, state } = parser as unknown as {
+    readonly api: { __infoField(): object };
+    readonly state: { readonly wasQuoting: boolean; readonly record: readonly string[] };
+  };
+  api.__infoField = () => ({ quoting: state.wasQuoting, index: state.record.length });
 }
 
 function isBlank(cells: readonly string[]): boolean {

@@ -29,7 +29,7 @@ export interface TextInput {
   readonly context: SourceContext;
 }
 
-/** The characters in which a zero byte is taken for a sign of another encoding. */
+/** The characters that are searched for zero bytes. */
 const startLength = 1_024;
 const zeroAdvice = "The input has zero bytes, so it is binary data of an unknown format, or text " +
   "that needs --encoding: utf-16le, utf-16be, or utf-8 if the zero bytes are data";
@@ -54,7 +54,7 @@ export async function* decodeText(input: ByteInput, given?: string): AsyncGenera
   const encoding = marked ?? given ?? "utf-8";
   const decoder = new TextDecoder(encoding, { fatal: true });
   let line = 1;
-  let length = 0;
+  let start = "";
   let previous: Uint8Array | undefined;
   const decode = (chunk?: Uint8Array): string => {
     let text: string;
@@ -68,14 +68,15 @@ export async function* decodeText(input: ByteInput, given?: string): AsyncGenera
       const message = `line ${line}: the text is not valid ${encoding.toUpperCase()}, ${advice}`;
       throw new EncodingError("invalid_line", message, { cause });
     }
-    // In UTF-16, ASCII is also valid UTF-8, but with a zero byte beside each character.
-    const isStart = length < startLength && (marked ?? given) === undefined;
-    if (isStart && text.slice(0, startLength - length).includes("\0")) {
-      throw new EncodingError("unsupported_format", zeroAdvice);
+    if (start === "") text = text.replace(/^\ufeff+/, "");
+    if (start.length < startLength) {
+      start += text.slice(0, startLength - start.length);
+      // In UTF-16, ASCII is also valid UTF-8, but with a zero byte beside each character.
+      if ((marked ?? given) === undefined && /^[^\n]*\0|\n\0/.test(start)) {
+        throw new EncodingError("unsupported_format", zeroAdvice);
+      }
     }
-    if (length === 0) text = text.replace(/^\ufeff+/, "");
     line += countLineFeeds(text);
-    length += text.length;
     previous = chunk;
     return text;
   };

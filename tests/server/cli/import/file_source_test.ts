@@ -75,7 +75,7 @@ const ambiguities: readonly (readonly [Input, RegExp, string, string])[] = [
     '{"上":"名","id":1}',
   ],
   [Buffer.from('{"id":1}', "utf16le").swap16(), /--encoding/, "--encoding utf-16be", '{"id":1}'],
-  ["id,n\n1,a\0", /zero bytes.*--encoding/, "--encoding utf-8", '{"id":1,"n":"a\\u0000"}'],
+  ["n,id\n\0a,1", /zero bytes.*--encoding/, "--encoding utf-8", '{"n":"\\u0000a","id":1}'],
   ['{"a":[1],"data":[{"id":1}]}', /line 1: .*--records data/, "--records data", '{"id":1}'],
 ];
 for (const [input, message, flags, value] of ambiguities) {
