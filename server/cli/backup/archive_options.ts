@@ -68,7 +68,7 @@ export async function openArchive(
   const keyFile = options.keyFile ?? io.environment("ANKYLO_ARCHIVE_KEY_FILE");
   const archive = options.from === undefined ? await archiveOf(io, options) : undefined;
   const { openStore } = await import("../../archive/open_store.ts");
-  const opened = openStore(archive?.url ?? options.from ?? "", {
+  const opened = openStore(archive?.url ?? archive?.target ?? options.from ?? "", {
     // The cluster's URL is complete: without an endpoint it means AWS, whatever this shell says.
     environment: (name) =>
       archive?.url && name.startsWith("AWS_ENDPOINT_URL") ? undefined : io.environment(name),

@@ -21,7 +21,8 @@ Deno.test("openArchive() asks the cluster for its archive if no URL is given", a
     Response.json({
       archives: targets.map((target) => ({
         target,
-        url: target,
+        // As on a node without `--archive`.
+        url: null,
         past: "p-00000001",
         waiting: null,
         rpoMs: 0,
