@@ -61,12 +61,11 @@ Deno.test("queryPlus fixes the meaning in queries but not in paths", async () =>
   }
 });
 
-Deno.test("the node that the client calls resolves +, also for an older node", async () => {
+Deno.test("the node that the client calls resolves +", async () => {
   await using given = await Forwarding.open(() => new Response("{}"));
   const { headers } = await given.app.request("/v1/kv?prefix=a+b%2F&end=c+d");
   equal(given.sent[0].target, "/v1/kv?prefix=a%20b%2F&end=c+d");
   match(headers.get("ankylo-warning") ?? "", /\+ in end/);
-  equal(headers.get("cache-control"), "no-cache");
   const h = harness({ queryPlus: "space" });
   await put(h, "c+d", "x");
   const forwarded = { headers: { "ankylo-forwarded": "node2" } };

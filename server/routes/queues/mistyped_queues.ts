@@ -126,6 +126,15 @@ export function answerEnqueueProblem(exchange: Exchange, problem: ProblemBody): 
   return exchange.answerProblem({ ...problem, detail: problem.detail + advice });
 }
 
+/** Responds with an error of an extension. One that is invalid and names no job was probably meant to enqueue. */
+export function answerExtendProblem(exchange: Exchange, problem: ProblemBody): Response {
+  const { path } = exchange;
+  const isMistyped = problem.code === "invalid_request" &&
+    parseItemName(path.slice(path.lastIndexOf("/") + 1)) === undefined;
+  const advice = isMistyped ? routeAdvice(exchange) : "";
+  return exchange.answerProblem({ ...problem, detail: problem.detail + advice });
+}
+
 /**
  * For a request that fits no route, returns the end of the error message, which names the queue route that it
  * resembles. It is empty for a path that is not about queues.

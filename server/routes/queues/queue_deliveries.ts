@@ -34,7 +34,7 @@ import { timeText, versionstampText } from "../../wire/times.ts";
 import { percentDecode } from "../../wire/url.ts";
 import { committedOf } from "../keys/commands.ts";
 import { identityOfWrite } from "../keys/key.ts";
-import { routeAdvice, warnOfMistypedPath } from "./mistyped_queues.ts";
+import { answerExtendProblem, routeAdvice, warnOfMistypedPath } from "./mistyped_queues.ts";
 import { queueOfLeased } from "../../legacy/queues/last_attempts.ts";
 import { deadFolder, parseItemName } from "../../queues/formats/queue_item.ts";
 import { explainOutage } from "./queue_outage.ts";
@@ -77,6 +77,7 @@ export function extendRoute(reclaimer: QueueReclaimer) {
       versionstamp,
     }),
     problems: [...keyWriteProblems, "not_found", "key_too_large"],
+    answerProblem: answerExtendProblem,
     async handle(exchange, { for: holdMs = holdMsDefault }) {
       const key = itemKeyOf(exchange);
       const request = identityOfWrite(exchange, { pathPrefix, key, contentType: "" });

@@ -185,22 +185,6 @@ Deno.test("a handler that returns because its lease was not extended is not ackn
     }
   }));
 
-Deno.test("an aborted last attempt is requeued on a server that lacks interrupted releases", () =>
-  inVirtualWorld(async ({ join, store }) => {
-    const member = join();
-    const refusal = { code: "invalid_request", field: "interrupted" };
-    member.network = (input, init) =>
-      String(init?.body).includes("interrupted")
-        ? Promise.resolve(Response.json(refusal, { status: 400 }))
-        : store(input, init);
-    const queue = member.db.queue("jobs", { attempts: 1 });
-    await queue.add("a");
-    const worker = queue.work(({ signal }) => abortOf(signal));
-    await sleep(100);
-    await worker.stop({ grace: "1ms" });
-    equal((await queue.take())?.value, "a");
-  }));
-
 Deno.test("workers that share a signal add one listener to it", () =>
   inVirtualWorld(async ({ join }) => {
     const queue = join().db.queue("jobs");

@@ -4,7 +4,7 @@ import { program } from "./loaded_program.ts";
 
 Deno.test("ankylo has the verbs that api.md promises", () => {
   const promised = "serve get put del list txn watch history import export bench status members " +
-    "shards locate transfer drain add remove promote split merge move rebalance events vacuum " +
+    "shards locate transfer drain add remove promote-learner split merge move rebalance events vacuum " +
     "analyze explain stats hot check backup restore archive help completions";
   const names = program.commands.map((command) => command.name());
   for (const name of promised.split(" ")) ok(names.includes(name), name);

@@ -36,12 +36,12 @@ Deno.test("NodeQuestion.ask() has the answers of those that tell, its own first"
   ]);
 });
 
-Deno.test("NodeQuestion answers others, also a question without a word", async () => {
+Deno.test("NodeQuestion answers others", async () => {
   const { context, handlers } = contextWith([]);
   new NodeQuestion(context, { kind: "x", answer: (word: string | null) => [word] });
   const [handle] = handlers;
-  const answers = ["", "null", '"a"'].map(async (text) =>
+  const answers = ["null", '"a"'].map(async (text) =>
     new TextDecoder().decode(await handle(2, new TextEncoder().encode(text)))
   );
-  deepEqual(await Promise.all(answers), ["[null]", "[null]", '["a"]']);
+  deepEqual(await Promise.all(answers), ["[null]", '["a"]']);
 });

@@ -25,7 +25,7 @@ Deno.test("token create, list, whoami, rotate and revoke manage the tokens of a 
       );
     deepEqual(await codes(), [0, 0, 0]);
     match(
-      (await token("root", `revoke ${made.stdout.trim()} --made`)).stdout,
+      (await token("root", `revoke ${made.stdout.trim()} --cascade`)).stdout,
       /^revoked \w+, \w+\n$/,
     );
     deepEqual(await codes(), [1, 1, 1]);
