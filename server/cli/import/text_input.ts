@@ -53,6 +53,7 @@ export async function* decodeText(input: ByteInput, given?: string): AsyncGenera
   const marked = markedEncoding(input.head);
   const encoding = marked ?? given ?? "utf-8";
   const decoder = new TextDecoder(encoding, { fatal: true });
+  const mayHaveZeros = (marked ?? given)?.startsWith("utf-") === true;
   let line = 1;
   let start = "";
   let previous: Uint8Array | undefined;
@@ -64,7 +65,7 @@ export async function* decodeText(input: ByteInput, given?: string): AsyncGenera
       line += countLineFeeds(validStart(chunk, { encoding, previous }));
       const advice = marked !== undefined
         ? "although its byte order mark says so; save the file again"
-        : "so name its encoding, such as --encoding windows-1252, windows-1250 or shift_jis";
+        : "so name its encoding, such as --encoding windows-1252, windows-1250, shift_jis or utf-16le";
       const message = `line ${line}: the text is not valid ${encoding.toUpperCase()}, ${advice}`;
       throw new EncodingError("invalid_line", message, { cause });
     }
@@ -72,7 +73,7 @@ export async function* decodeText(input: ByteInput, given?: string): AsyncGenera
     if (start.length < startLength) {
       start += text.slice(0, startLength - start.length);
       // In UTF-16, ASCII is also valid UTF-8, but with a zero byte beside each character.
-      if ((marked ?? given) === undefined && /^[^\n]*\0|\n\0/.test(start)) {
+      if (!mayHaveZeros && /^[^\n]*\0|\n\0/.test(start)) {
         throw new EncodingError("unsupported_format", zeroAdvice);
       }
     }

@@ -88,6 +88,13 @@ for (const [input, message, flags, value] of ambiguities) {
 }
 
 const failures: readonly (readonly [string, Input, string, RegExp, string[]])[] = [
+  [
+    "UTF-16 that is named as a code page",
+    Buffer.from("1,ö", "utf16le"),
+    `${byId} --columns id,n --encoding latin1`,
+    /--encoding: utf-16le/,
+    [],
+  ],
   ["an RDB file", "REDIS0011\xfa", "", /unsupported_format: .*redis:\/\//, []],
   ["CSV without --key", csv, "", /--key 'item\/\{id\}'/, []],
   ["NDJSON without --key", records[0], "", /--key 'item\/\{id\}'/, []],
