@@ -132,7 +132,10 @@ for (const frontCount of [0, 1]) {
       const body = JSON.stringify({ operations: [{ op: "get", key: "a0" }] });
       const batch = begin(last, "/v1/batch", { method: "POST", body, session: lost });
       await scheduler.run(100);
+      // If the shards caught up before the metadata, a read could get a retryable `standby` error instead.
+      const stalled = stallShards(3);
       hub.heal();
+      await scheduler.run(100).finally(() => stalled.dispose());
 
       const [refused, served] = await scheduler.until(Promise.all(reads));
       deepEqual(refused.map(({ status }) => status), [410, 410, 410, 410]);
