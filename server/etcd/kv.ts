@@ -187,6 +187,8 @@ function run(
 ): Promise<TxnResponse> {
   const reads = readsOf(txn);
   exchange.touched = reads;
+  // An earlier attempt may have taken a branch that only reads.
+  exchange.hasOnlyRead = false;
   exchange.resources.countOperations(validateTxn(txn, exchange.caller.rights));
   const isLinearizable = !isSerializable(txn);
   const headerOf = (revision: number): object => {

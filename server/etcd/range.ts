@@ -146,7 +146,7 @@ class RangeReader {
       if (keptBytes + sizeBytes > freeBytes && kvs.length > 0) {
         this.#limit = Math.min(this.#limit, kvs.length);
       }
-      kvs.push(keyValueOf(entry.key, this.#isOneKey ? entry : detached(entry)));
+      kvs.push(keyValueOf(entry.key, detached(entry)));
       // This entry only shows that there are more.
       if (this.#isInOrder && kvs.length > this.#limit) break;
       keptBytes += sizeBytes;

@@ -65,6 +65,8 @@ interface Requests {
 
 /** The limit of each message, including the numbers of its lists. Two bytes of a body may become an object. */
 const fieldCountMax = 4_096;
+/** Bounds the objects that decoding allocates. The largest valid write has about 24,000 fields. */
+const bodyFieldCountMax = 65_536;
 const readSuccess = 1;
 const versionstampSizeBytes = 10;
 const emptyFrameHead = new Uint8Array(4);
@@ -148,7 +150,10 @@ export function watchFrame(entries: readonly (KvEntry | undefined)[]): Uint8Arra
 function decode<Name extends keyof Requests>(name: Name, bytes: Uint8Array): Requests[Name] {
   const schema = schemaIn(registry, name);
   try {
-    checkFields(schema, new BinaryReader(bytes), bytes.length);
+    checkFields(schema, new BinaryReader(bytes), {
+      end: bytes.length,
+      left: { count: bodyFieldCountMax },
+    });
     return fromBinary(schema, bytes, { readUnknownFields: false }) as unknown as Requests[Name];
   } catch (error) {
     throw new MalformedBytesError(error instanceof Error ? error.message : String(error));
@@ -156,7 +161,11 @@ function decode<Name extends keyof Requests>(name: Name, bytes: Uint8Array): Req
 }
 
 /** Checks what `fromBinary` does not: the number of fields, their wire types, and that each ends within its message. */
-function checkFields(schema: DescMessage, reader: BinaryReader, end: number): void {
+function checkFields(
+  schema: DescMessage,
+  reader: BinaryReader,
+  { end, left }: { readonly end: number; readonly left: { count: number } },
+): void {
   let count = 0;
   while (reader.pos < end && ++count <= fieldCountMax) {
     const [number, type] = reader.tag();
@@ -167,8 +176,9 @@ function checkFields(schema: DescMessage, reader: BinaryReader, end: number): vo
     if (field === undefined ? type === WireType.StartGroup : type !== expected) {
       throw new SyntaxError(`Field ${number} has the wrong type ${type}`);
     }
-    if (field?.message !== undefined) checkFields(field.message, reader, endOf(reader, end));
-    else if (isPacked) {
+    if (field?.message !== undefined) {
+      checkFields(field.message, reader, { end: endOf(reader, end), left });
+    } else if (isPacked) {
       const listEnd = endOf(reader, end);
       while (reader.pos < listEnd && ++count <= fieldCountMax) reader.uint32();
       if (reader.pos > listEnd) throw new RangeError("A number exceeds its list");
@@ -178,6 +188,8 @@ function checkFields(schema: DescMessage, reader: BinaryReader, end: number): vo
   if (count > fieldCountMax) {
     throw new RangeError(`A message has more than ${fieldCountMax} fields`);
   }
+  left.count -= count;
+  if (left.count < 0) throw new RangeError(`The body has more than ${bodyFieldCountMax} fields`);
   if (reader.pos > end) throw new RangeError("A field exceeds its message");
 }
 

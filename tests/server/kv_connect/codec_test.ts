@@ -117,3 +117,10 @@ Deno.test("versionOf() knows the versionstamps that commits can have", () => {
   equal(versionOf(hex("00065bfeda25e0000001")), undefined);
   equal(versionOf(hex("ffffffffffffffff0000")), undefined);
 });
+
+Deno.test("readWrite() bounds the fields of the whole body, not only of each message", () => {
+  // An enqueue of 8,000 bytes, with 4,000 empty keys.
+  const enqueue = `1a c03e ${"1a00".repeat(4_000)}`;
+  equal(readWrite(hex(enqueue.repeat(2))).enqueues.length, 2);
+  throws(() => readWrite(hex(enqueue.repeat(17))), /body has more than 65536 fields/);
+});
