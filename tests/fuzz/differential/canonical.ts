@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import type { Exchange } from "./run.ts";
 import { type Fields, isComposite } from "./step.ts";
 
@@ -28,7 +29,12 @@ export function canonical({ step, reply }: Exchange, hidden: readonly RegExp[]):
   const masked = (value: unknown, path: string): unknown => {
     if (value !== null && opaque.test(path)) return "OPAQUE";
     if (typeof value === "string") {
-      return masks.reduce((text, [pattern, mask]) => text.replace(pattern, mask), value);
+      // A message names a binary key in base64, which would hide its namespace from the masks.
+      const plain = value.replace(
+        /(?<=\bbase64:)[A-Za-z\d+/]+=*/g,
+        (key) => Buffer.from(key, "base64").toString("latin1"),
+      );
+      return masks.reduce((text, [pattern, mask]) => text.replace(pattern, mask), plain);
     }
     if (Array.isArray(value)) return value.map((item, at) => masked(item, `${path}.${at}`));
     if (!isComposite(value)) return value;
