@@ -208,6 +208,7 @@ export const clusterExamples: Examples = {
           totalBytes: 270553174016,
           freeBytes: 80770658304,
           liveBytes: 1100,
+          logicalBytes: 1400,
           historyBytes: 865,
           logBytes: 1048576,
           reclaimableBytes: 0,

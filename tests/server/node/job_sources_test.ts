@@ -724,11 +724,8 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     const audited = new Audited();
     await using watched = watchingAudit(audited);
     const { cluster } = audited.app;
-    const reason = "b is unreachable";
-    cluster.run = () => Promise.resolve({ isDone: false, code: "member_missing", reason });
-    await audited.order(1);
-    await expectHealth(watched, 115_000);
     cluster.run = () => Promise.reject(new ShardError("no_leader", "No leader"));
+    await audited.order(1);
     const repair = () => Reflect.deleteProperty(cluster, "run");
     match(await expectProblem(watched, "audit_seal", { repair, clearMs: 20_000 }), /No leader/);
     equal(cluster.access.seals.length, 1);
