@@ -726,6 +726,8 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     const { cluster } = audited.app;
     cluster.run = () => Promise.reject(new ShardError("no_leader", "No leader"));
     await audited.order(1);
+    // The first attempt is a minute after the first record.
+    await expectHealth(watched, 55_000);
     const repair = () => Reflect.deleteProperty(cluster, "run");
     match(await expectProblem(watched, "audit_seal", { repair, clearMs: 20_000 }), /No leader/);
     equal(cluster.access.seals.length, 1);
