@@ -207,7 +207,7 @@ export function rawField(json: string, name: string): string | undefined {
   }
 }
 
-/** Rounds up. Earlier releases accept at most nine digits, so long durations use seconds. */
+/** Rounds up. A duration of many days needs no milliseconds. */
 export function remainingTtl(leftMs: number): string {
   return durationText(
     leftMs <= 999_999_999 ? Math.ceil(leftMs) : Math.ceil(leftMs / 1_000) * 1_000,

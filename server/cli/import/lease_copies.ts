@@ -23,7 +23,6 @@ interface Copy {
 
 const tickMs = 100;
 const requestCountMax = 32;
-const unsupported = "the cluster's release cannot keep their IDs";
 
 /** Returns a target that only names leases, for `--dry-run` and `--verify`. */
 export function namedLeases(onFirst: () => void): LeaseTarget {
@@ -48,7 +47,6 @@ export class LeaseCopies implements LeaseTarget, Disposable {
   readonly #refused = new Set<string>();
   readonly #lost = new Set<string>();
   readonly #closed = new AbortController();
-  #isSupported = true;
   /** Runs from the first copy on, and never rejects. */
   #renewing: Promise<void> | undefined;
 
@@ -162,7 +160,7 @@ export class LeaseCopies implements LeaseTarget, Disposable {
 
   /** Returns undefined if the cluster refuses the lease. */
   async #grant(copy: Copy): Promise<"granted" | "found" | undefined> {
-    for (let attempt = 1; this.#isSupported; attempt++) {
+    for (let attempt = 1;; attempt++) {
       try {
         if (await this.#create(copy)) return "granted";
         if (await this.#renew(copy) === 1_000 * copy.ttlSeconds) return "found";
@@ -172,19 +170,16 @@ export class LeaseCopies implements LeaseTarget, Disposable {
         // The ID of a lease that has ended is taken until its keys are deleted.
         if (error.code === "lease_not_found" && attempt < attemptCountMax) {
           await delay(backoffMs(attempt), undefined, { signal: this.#closed.signal });
-        } else if (isUnsupported(error)) this.#isSupported = false;
-        else if (passingCodes.has(error.code)) throw error;
+        } else if (passingCodes.has(error.code)) throw error;
         else return this.#refuse(copy, `${error.code}: ${error.message}`);
       }
     }
-    return this.#refuse(copy, unsupported);
   }
 
   /** Returns false if the lease exists. */
   async #create(copy: Copy): Promise<boolean> {
     const renewAtMs = nextRenewalMs(copy);
     try {
-      // An older server reports the first field that it rejects.
       const json = { etcdId: copy.etcdId, ttl: `${copy.ttlSeconds}s` };
       await this.#send("/v1/leases", { method: "POST", json, signal: this.#closed.signal });
       copy.renewAtMs = renewAtMs;
@@ -222,13 +217,6 @@ function idOf(etcdId: string): string {
 
 function nextRenewalMs({ ttlSeconds }: Copy): number {
   return performance.now() + 1_000 * ttlSeconds / 3;
-}
-
-/** Tells whether a grant failed because a node has no leases, or none with etcd's IDs. */
-function isUnsupported({ code, message, cause }: CliError): boolean {
-  if (code === "invalid_request") return message.includes("etcdId");
-  return code === "upgrading" ||
-    (code !== "lease_not_found" && Number(Object(cause).status) === 404);
 }
 
 async function inParallel<Item>(

@@ -61,7 +61,7 @@ export async function runImport(
   options: ImportOptions,
 ): Promise<void> {
   const client = clientOf(io, options).retryOverload(io);
-  // This warning is about the responses that `--verify` reads. Older servers lack `exact`, which avoids it.
+  // This warning is about the responses that `--verify` reads.
   const { onWarning } = client;
   client.onWarning = (text) => text.startsWith("unportable_json") || onWarning?.(text);
   const sender = new ImportSender(client);

@@ -129,13 +129,11 @@ export class ImportSender {
     const operations = indexes.map((index) => batch.operations[index]);
     const isRead = operations[0].op === "get";
     const role = roleInType(operations[0]);
-    // A node of 0.5.0 takes the role from the idempotency key instead.
-    const kind = role === "job" ? "import" : "plain";
     const request = {
       method: "POST",
       handlesOverload: true,
       headers: {
-        "idempotency-key": `${kind}-${batch.id}-${indexes.length}-${indexes[0]}`,
+        "idempotency-key": `${batch.id}-${indexes.length}-${indexes[0]}`,
         "content-type": "application/json",
         "prefer": rolePreference + role,
         "ankylo-timeout": "60s",

@@ -25,6 +25,9 @@ export const knownFailures: readonly KnownFailure[] = [
         "with such servers and TLS, writes go to: proxy proxy proxy",
         "with such servers and their URLs, writes go to: c1 b1 c1",
       ],
+      "tests/server/cli/import/etcd_server_test.ts": [
+        "import etcd:// gives a TTL to the keys that it cannot attach",
+      ],
       "tests/client/locks/lock_fence_test.ts": [
         "a lock is renewed on a server that rejects labels, and reports an overwrite",
       ],

@@ -210,18 +210,12 @@ Deno.test(
         await expectOutcome(cli(["import", etcd.url, "--url", target]), 0, /imported 1 /, note);
         ok(Number((await stored(url, "a"))?.expiresAtMs) > Date.now());
       };
-      // The node's own responses to an unknown field and an unknown route.
       const post = (path: string, body: string) =>
         fetch(url + path, {
           method: "POST",
           headers: { "content-type": "application/json" },
           body,
         });
-      for (const route of ["/v1/leases", "/v1/unknown"]) {
-        await using older = proxyTo(url, (path, body) =>
-          path === "/v1/leases" ? post(route, body.replace("etcdId", "etcdId2")) : undefined);
-        await expectTtl(older.url, /cannot keep their IDs\): 1\n/);
-      }
       await (await post("/v1/leases", '{"ttl":60,"etcdId":"1"}')).bytes();
       await expectTtl(url, /with another TTL\): 1\n/);
       await leaseIn(url, "1", "DELETE");
