@@ -36,6 +36,11 @@ export async function simulateUpgrade(draws: Draws): Promise<void> {
       : protocolVersionMax,
     isPinned: !older.has(name),
   });
+  // A member that joins cannot hold back a cluster that was founded at the new version, so a founder begins pinned.
+  const firstHolder = names.findIndex((name) =>
+    releaseOf(name).protocolVersion === protocolVersionMin
+  );
+  const startsPinned = (name: string) => firstHolder >= roles.length && name === names[0];
   const archives = draws.list("archives", (at) => ({
     target: `s3://backup${at}`,
     store: new TestStore(new SortedStore()),
@@ -47,14 +52,24 @@ export async function simulateUpgrade(draws: Draws): Promise<void> {
     ...{ roles, joining, shardCount: 1, isHeadless: true, options: {} },
     overridesOf: (name, role) => ({
       ...releaseOf(name),
+      ...startsPinned(name) && { protocolVersion: protocolVersionMin },
       archives: role === "data" ? archives : [],
     }),
   });
   const { scheduler, members } = cluster;
   cluster.network.remembersProtocols = true;
+  const restartAll = async (): Promise<void> => {
+    mendCluster(cluster);
+    do await scheduler.run(1_000); while (members.some(({ node }) => node === undefined));
+  };
   const [leader] = await cluster.settle();
   const states = leader.node?.archives.states() ?? [];
   ok(states.length === archives.length, "An archive has not begun");
+  for (const member of members.filter(({ name }) => startsPinned(name))) {
+    member.kill();
+    Object.assign(member.world, releaseOf(member.name));
+    await restartAll();
+  }
   const standbys = archives.flatMap(({ store, target }, archive) =>
     draws.list("standbys of an archive", (at) => ({
       store,
@@ -114,8 +129,7 @@ export async function simulateUpgrade(draws: Draws): Promise<void> {
       Object.assign(member.world, releaseOf(next));
     }
     for (const { store } of archives) store.isAway = false;
-    mendCluster(cluster);
-    do await scheduler.run(1_000); while (members.some(({ node }) => node === undefined));
+    await restartAll();
   }
 
   older.clear();
