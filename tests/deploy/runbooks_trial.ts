@@ -31,8 +31,8 @@ function operator({ folder, stack }: Trial, words: Record<string, string>) {
 }
 
 /** Starts three nodes that have a key. */
-async function threeNodes(given: Trial) {
-  const cluster = await given.startCluster({ hasShim: true });
+async function threeNodes(given: Trial, flags: readonly string[] = []) {
+  const cluster = await given.startCluster({ hasShim: true, argumentsOf: () => [...flags] });
   const [first] = cluster.nodes;
   await put(first, "user/1", "Ada");
   const words = {
@@ -133,7 +133,7 @@ trial("commit times a year ahead of the clock", [], async (given) => {
 });
 
 trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given) => {
-  const { first, untilIs, run, serve } = await threeNodes(given);
+  const { first, untilIs, run, serve } = await threeNodes(given, ["--peer-protocol", "19"]);
   const readiness = async () => (await first.ask("/readyz")).text();
   first.setFaults({ clockOffsetMs: 60_000 });
   await eventually(async () => match(await readiness(), /clock/));
@@ -142,7 +142,7 @@ trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given
   await eventually(async () => equal(await readiness(), '{"ready":true}'));
 
   equal(await first.stop(), 0);
-  first.start(["--peer-protocol", "19"]);
+  first.start();
   await first.whenReady();
   await eventually(async () => match(await run("ankylo upgrade"), /: ready\n/));
   match(await run("ankylo upgrade finalize"), /: finalized\n/);
