@@ -19,6 +19,7 @@ import { DeadlineTimer } from "./deadline_timer.ts";
 import { NodeLiveness } from "./liveness.ts";
 import { LogRelief } from "./log_relief.ts";
 import type { GroupConfig } from "./opening.ts";
+import { raftGroupOptions } from "./options.ts";
 import { QuietHeartbeats } from "./quiet_heartbeats.ts";
 import { type GroupPeers, RaftGroup } from "./raft_group.ts";
 import { WriteScheduler } from "./scheduler.ts";
@@ -56,7 +57,10 @@ export class GroupHost {
   constructor(config: GroupHostConfig, channel?: PeerChannel) {
     this.#config = { ...config, onFatal: (error) => this.#fail(config, error) };
     this.nodeId = config.nodeId;
-    this.#ticker = new GroupTicker(config.clock, () => channel?.flush());
+    this.#ticker = new GroupTicker(config.clock, {
+      electionTimeoutMs: raftGroupOptions(config.options).electionTimeoutMs,
+      flush: () => channel?.flush(),
+    });
     this.#deadlines = new DeadlineTimer(config.clock);
     // One group is the meta group, which rarely writes.
     const isShared = () => this.#groups.size > 2;

@@ -5,6 +5,10 @@
  * messages may be waiting unread, so the delay does not count as their silence. While it is overdue, the work
  * that holds the thread sends heartbeats through `keepAlive`.
  *
+ * A starved process stalls at every tick, and its timeouts must still expire. So part of each stall counts after all,
+ * but only from the next stall on: by then the waiting messages have been read. An election timeout therefore expires
+ * within two timeouts and five stalls.
+ *
  * @module
  */
 import { buggify, type Clock, type Timer } from "../../storage/env/mod.ts";
@@ -23,6 +27,10 @@ const graceMs = 25;
 /** Time without a stall that must add up between two grace periods, so that timeouts still expire. */
 const graceIntervalMs = 2 * graceMs;
 const keepAliveMs = 50;
+/** The least part of the elapsed time that counts while stalls recur. */
+const countedRatioMin = 0.5;
+/** Stalls of any length that an election timeout outlasts. */
+const stallCountPerTimeout = 4;
 
 /** Something with work to do at given times. */
 export interface Ticked {
@@ -46,11 +54,19 @@ export class GroupTicker {
   #wasStalled = false;
   #nextGraceAtMs = -Infinity;
   #keepAliveAtMs = Infinity;
+  #armedAtMs = 0;
+  /** Time that was discounted beyond the limit. It reduces the next discount, or lapses while the loop runs. */
+  #excessMs = 0;
+  readonly #electionTimeoutMs: number;
   readonly #flush: () => void;
 
-  /** @param flush Sends queued peer messages without waiting for the end of the turn. */
-  constructor(clock: Clock, flush: () => void = () => {}) {
-    this.#flush = flush;
+  /** @param options.flush Sends queued peer messages without waiting for the end of the turn. */
+  constructor(
+    clock: Clock,
+    options: { readonly electionTimeoutMs: number; readonly flush?: () => void },
+  ) {
+    this.#electionTimeoutMs = options.electionTimeoutMs;
+    this.#flush = options.flush ?? (() => {});
     this.#clock = clock;
   }
 
@@ -99,6 +115,7 @@ export class GroupTicker {
       this.isCrowded ? crowdedTickMsMin : tickMsMin,
       this.#timerAtMs - nowMs,
     );
+    this.#armedAtMs = nowMs;
     this.#dueAtMs = nowMs + delayMs;
     this.#keepAliveAtMs = this.#dueAtMs + stallMsMin;
     this.#timer = this.#clock.setTimer(delayMs, () => this.#fire());
@@ -121,7 +138,7 @@ export class GroupTicker {
     if (isStalled) this.#nextGraceAtMs += lateMs;
     const hasGrace = isStalled && !this.#wasStalled && nowMs >= this.#nextGraceAtMs;
     if (hasGrace) this.#nextGraceAtMs = nowMs + graceIntervalMs;
-    const stallMs = lateMs + (hasGrace ? graceMs : 0);
+    const stallMs = this.#discount(isStalled ? lateMs + (hasGrace ? graceMs : 0) : 0, nowMs);
     this.#wasStalled = isStalled;
     for (const ticked of this.#awake) {
       if (isStalled) ticked.stalled?.(stallMs, nowMs);
@@ -133,5 +150,17 @@ export class GroupTicker {
     this.#isTicking = false;
     if (isStalled) this.#flush();
     if (nextMs < Infinity && this.#awake.size > 0) this.#arm(nextMs);
+  }
+
+  /** Returns how much of the stall that ends with this tick does not count towards timeouts. */
+  #discount(stallMs: number, nowMs: number): number {
+    const elapsedMs = nowMs - this.#armedAtMs;
+    const discountMs = Math.max(0, stallMs - this.#excessMs);
+    const countedMsMin = Math.min(
+      countedRatioMin * elapsedMs,
+      this.#electionTimeoutMs / stallCountPerTimeout,
+    );
+    this.#excessMs = Math.max(0, this.#excessMs + countedMsMin - (elapsedMs - discountMs));
+    return discountMs;
   }
 }

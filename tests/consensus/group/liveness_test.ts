@@ -30,7 +30,7 @@ function open(leaderId: number) {
       ping: (nodeId: number) => void pings.push(nodeId),
       heardAtMs: (nodeId: number) => heard.get(nodeId) ?? -Infinity,
     },
-    ticker: new GroupTicker(clock),
+    ticker: new GroupTicker(clock, { electionTimeoutMs: 400 }),
     groups: new Map([[2, group]]),
   });
   return { clock, told, heard, pings, peers: () => peers, group, liveness };

@@ -19,7 +19,7 @@ function tickedEvery(periodMs: number, clock: ManualClock) {
 
 Deno.test("GroupTicker ticks everything that is due with one timer", () => {
   const clock = clockAtZero();
-  const ticker = new GroupTicker(clock);
+  const ticker = new GroupTicker(clock, { electionTimeoutMs: 400 });
   const slow = tickedEvery(50, clock);
   const fast = tickedEvery(20, clock);
   ticker.changed(slow);
@@ -35,7 +35,7 @@ Deno.test("GroupTicker ticks everything that is due with one timer", () => {
 
 Deno.test("GroupTicker leaves what sleeps alone, and takes it up again", () => {
   const clock = clockAtZero();
-  const ticker = new GroupTicker(clock);
+  const ticker = new GroupTicker(clock, { electionTimeoutMs: 400 });
   const group = tickedEvery(10, clock);
   ticker.changed(group);
   group.periodMs = Infinity;
@@ -51,7 +51,7 @@ Deno.test("GroupTicker leaves what sleeps alone, and takes it up again", () => {
 
 Deno.test("GroupTicker keeps ticks a few milliseconds apart", () => {
   const clock = clockAtZero();
-  const ticker = new GroupTicker(clock);
+  const ticker = new GroupTicker(clock, { electionTimeoutMs: 400 });
   const busy = tickedEvery(0, clock);
   ticker.changed(busy);
   for (let round = 0; round < 20; round++) clock.jump(1);
@@ -89,12 +89,33 @@ Deno.test("a leader sends heartbeats while requests keep its timers from firing"
 
 Deno.test("GroupTicker lets timeouts expire on a loop that stalls at every other tick", () => {
   const clock = clockAtZero();
-  const ticker = new GroupTicker(clock);
+  const ticker = new GroupTicker(clock, { electionTimeoutMs: 400 });
   let discountedMs = 0;
   const busy = { ...tickedEvery(10, clock), stalled: (stallMs: number) => discountedMs += stallMs };
   ticker.changed(busy);
   for (let round = 0; round < 100; round++) clock.jump(round % 2 === 0 ? 10 : 40);
   // The loop ran for 1,000 ms and was stalled for 1,500 ms.
-  ok(discountedMs >= 1_500 && discountedMs <= 2_000, `${discountedMs} of 2,500 ms are discounted`);
+  ok(discountedMs >= 1_000 && discountedMs <= 1_300, `${discountedMs} of 2,500 ms are discounted`);
   ticker.remove(busy);
+});
+
+Deno.test("GroupTicker discounts a single stall in full, but lets a timeout expire under recurring ones", () => {
+  for (const stallMs of [30, 150, 400, 60_000]) {
+    for (const runCount of [0, 1, 3]) {
+      const clock = clockAtZero();
+      const ticker = new GroupTicker(clock, { electionTimeoutMs: 400 });
+      const discounts: number[] = [];
+      const busy = { ...tickedEvery(5, clock), stalled: (one: number) => discounts.push(one) };
+      ticker.changed(busy);
+      const countedMs = (): number => discounts.reduce((ms, one) => ms - one, clock.monotonicMs());
+      while (countedMs() < 400) {
+        clock.jump(5 + stallMs);
+        for (let count = 0; count < runCount; count++) clock.jump(5);
+      }
+      const label = `stalls of ${stallMs} ms, with ${runCount} ticks between them`;
+      ok(discounts[0] >= stallMs && discounts.length > 4, label);
+      ok(clock.monotonicMs() <= 2 * 400 + 5 * (5 + stallMs), label);
+      ticker.remove(busy);
+    }
+  }
 });
