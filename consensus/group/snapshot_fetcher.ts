@@ -39,6 +39,8 @@ export interface SnapshotWish extends SnapshotRequest {
   readonly source: NodeId;
   /** Begins to receive; called once the offer is known. */
   receive(head: Uint8Array): SnapshotSink;
+  /** Called after each chunk, with the last entry that the snapshot includes. */
+  onChunk?(index: number): void;
 }
 
 /** A raft snapshot that is here as a whole, and not installed. */
@@ -160,6 +162,7 @@ export class SnapshotFetcher {
         task.failureCount = 0;
         this.fetchedBytes += bytes.length;
         received[part] += bytes.length;
+        task.wish.onChunk?.(offer.index);
         this.#reportProgress(task, { received, parts });
       }
     }

@@ -37,12 +37,16 @@ export interface GroupSnapshotSource extends SnapshotSource {
 
 /** A fetch that has lasted this long is working: it is not blamed for the failure of the one before. */
 const workingMs = 10_000;
+/** A working fetch may wait this long for a chunk, over a slow link or for a retry. */
+const chunkWaitMsMin = 2_000;
 
 interface Fetching {
   readonly source: NodeId;
   readonly startMs: number;
   readonly abort: AbortController;
   done: Promise<void>;
+  /** The time of the last chunk, and the last entry that its snapshot includes. */
+  lastChunk?: { readonly atMs: number; readonly index: number };
 }
 
 /** Parts of a group that are stopped, or written through, while a raft snapshot is installed. */
@@ -90,6 +94,7 @@ export class GroupSnapshots {
   /** Fetches a raft snapshot that a leader offers, as its log lacks what this member needs. */
   offered(offer: SnapshotOffer): void {
     if (this.#isClosed || this.isInstalling || this.#fetching?.source === offer.from) return;
+    if (this.#isWorthFinishing(offer)) return;
     this.#fetching?.abort.abort();
     const fetching = this.#fetch(offer.from, offer.index);
     fetching.done = fetching.done.catch((error) =>
@@ -153,6 +158,21 @@ export class GroupSnapshots {
     await this.#fetching?.done.catch(() => {});
   }
 
+  /**
+   * Returns whether the fetch from another member goes on despite a leader's offer: it makes progress, and this
+   * leader has the entries after it. Replicas have different files, so another source would mean starting over, and
+   * frequent elections would let no fetch finish. The leader repeats its offer, which ends a fetch that stalls later.
+   */
+  #isWorthFinishing(offer: SnapshotOffer): boolean {
+    const { clock, options } = this.#group;
+    if (this.#fetching?.lastChunk === undefined || this.#fetching.abort.signal.aborted) {
+      return false;
+    }
+    const { atMs, index } = this.#fetching.lastChunk;
+    const silenceMsMax = Math.max(chunkWaitMsMin, options.electionTimeoutMs);
+    return index >= offer.index && clock.monotonicMs() - atMs < silenceMsMax;
+  }
+
   #hold(source: SnapshotSource): GroupSnapshotSource {
     const { index, term, head, parts } = source;
     const membership = this.#membershipAt(index);
@@ -202,7 +222,7 @@ export class GroupSnapshots {
     const startMs = this.#group.clock.monotonicMs();
     const fetching: Fetching = { source, startMs, abort, done: Promise.resolve() };
     fetching.done = before.catch(() => {})
-      .then(() => this.#fetchOne(source, indexMin, abort.signal))
+      .then(() => this.#fetchOne(fetching, indexMin))
       .finally(() => {
         if (this.#fetching === fetching) this.#fetching = undefined;
       });
@@ -210,15 +230,19 @@ export class GroupSnapshots {
     return fetching;
   }
 
-  async #fetchOne(source: NodeId, indexMin: number, signal: AbortSignal): Promise<void> {
-    const { groupId, machine, isWitness, node } = this.#group;
+  async #fetchOne(fetching: Fetching, indexMin: number): Promise<void> {
+    const { groupId, machine, isWitness, node, clock } = this.#group;
+    const { source, abort: { signal } } = fetching;
     const { fetcher } = this.#parts;
     signal.throwIfAborted();
     if (fetcher === undefined) {
       throw new ConsensusError("unreachable", "Cannot fetch: there are no other nodes");
     }
     const receive = (head: Uint8Array) => machine.receive(head);
-    const wish = { groupId, source, indexMin, isWitness, receive };
+    const onChunk = (index: number): void => {
+      fetching.lastChunk = { atMs: clock.monotonicMs(), index };
+    };
+    const wish = { groupId, source, indexMin, isWitness, receive, onChunk };
     const fetched = await fetcher.fetch(wish, signal);
     try {
       if (signal.aborted || fetched.index < machine.appliedIndex || node.role === "leader") {

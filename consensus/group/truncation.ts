@@ -5,6 +5,9 @@
  * follower lacks, for as long as it hears of the follower: a raft snapshot costs more. In a group with a
  * witness no entry goes that a data voter may still need, as the witness could bring it nothing but the log.
  *
+ * A former leader keeps its log for a follower that was fetching a snapshot. If it leads again, that follower can
+ * continue after a snapshot from any member.
+ *
  * Invariants:
  *
  *  1. No entry goes that the machine has not made durable.
@@ -27,6 +30,8 @@ export class GroupTruncation {
   #truncatedIndex = 0;
   /** Lag of followers at the time when the log had outgrown its bound. */
   readonly #behind = new Map<NodeId, Readonly<Record<"atMs" | "count" | "matchIndex", number>>>();
+  /** When this member, as the leader, last heard each follower that needed a snapshot. */
+  readonly #fetchingAtMs = new Map<NodeId, number>();
 
   /** @param snapshots Followers that fetch a raft snapshot continue after its `heldIndex`. */
   constructor(group: GroupState<unknown>, snapshots: { readonly heldIndex: number }) {
@@ -36,6 +41,10 @@ export class GroupTruncation {
 
   /** Truncates what no member needs. */
   review(): void {
+    for (const { nodeId, state, heardAtMs } of this.#group.node.followers()) {
+      if (state === "snapshot") this.#fetchingAtMs.set(nodeId, heardAtMs);
+      else if (state === "replicate") this.#fetchingAtMs.delete(nodeId);
+    }
     if (this.#group.machine.durableIndex <= this.#truncatedIndex) return;
     this.#truncateTo(Math.min(this.#safeIndex(), this.#followedIndex()));
   }
@@ -86,8 +95,12 @@ export class GroupTruncation {
   /** Returns the last entry that all followers have which were heard lately. */
   #followedIndex(): number {
     const { node, clock, options } = this.#group;
-    if (node.role !== "leader" || buggify("log_let_go")) return Infinity;
     const nowMs = clock.monotonicMs();
+    for (const [nodeId, atMs] of this.#fetchingAtMs) {
+      if (nowMs - atMs > options.followerKeptMs) this.#fetchingAtMs.delete(nodeId);
+    }
+    if (node.role !== "leader") return this.#fetchingAtMs.size > 0 ? 0 : Infinity;
+    if (buggify("log_let_go")) return Infinity;
     let index = Infinity;
     for (const { heardAtMs, matchIndex } of node.followers()) {
       if (nowMs - heardAtMs <= options.followerKeptMs) index = Math.min(index, matchIndex);

@@ -276,6 +276,38 @@ const driverBugs: readonly PlantedBug[] = [
     replace: "",
     tests: [twin("group/notes")],
   },
+  {
+    name: "starvation: every stall is discounted in full",
+    file: "consensus/group/ticker.ts",
+    find: "Math.max(0, stallMs - this.#excessMs)",
+    replace: "stallMs",
+    tests: ["tests/sim/cluster/starvation_test.ts"],
+    filter: "one shard",
+  },
+  {
+    name: "snapshot transfer: each new leader restarts it",
+    file: "consensus/group/snapshots.ts",
+    find: "if (this.#isWorthFinishing(offer)) return;",
+    replace: "",
+    tests: [twin("group/snapshots")],
+    filter: "with 0 writes",
+  },
+  {
+    name: "snapshot transfer: a former leader drops the entries that follow it",
+    file: "consensus/group/truncation.ts",
+    find: "this.#fetchingAtMs.size > 0 ? 0 : Infinity",
+    replace: "Infinity",
+    tests: [twin("group/snapshots")],
+    filter: "with 10 writes",
+  },
+  {
+    name: "snapshot transfer: a source that has stopped is kept",
+    file: "consensus/group/snapshots.ts",
+    find: " && clock.monotonicMs() - atMs < silenceMsMax",
+    replace: "",
+    tests: [twin("group/snapshots")],
+    filter: "stops responding",
+  },
 ];
 
 /** Every one of them. */

@@ -325,3 +325,54 @@ Deno.test("a proposal that is within a repaired machine's raft snapshot is not s
     equal(outcomes.join(), "a: outcome_unknown,b: outcome_unknown");
     await cluster.settled();
   }));
+
+/** Transfers take longer than the terms of leaders, and each member has other files. */
+const slowTransfers = {
+  count: 3,
+  log: { segmentSizeBytes: 4_096, logSizeBytesMax: 1_000_000, frameSizeBytesMax: 2_048 },
+  options: { followerKeptMs: 5_000, cacheSizeBytes: 1_000 },
+  snapshot: { bytesPerSecondMax: 4_000 },
+};
+
+/** Returns a follower that has received a part of its snapshot, and the other two members. */
+async function beginTransfer(cluster: TestCluster): Promise<[TestNode, TestNode, TestNode]> {
+  const leader = await cluster.led();
+  const [follower, other] = cluster.running.filter((node) => node !== leader);
+  cluster.crash(follower.nodeId);
+  await cluster.pass(2 * slowTransfers.options.followerKeptMs);
+  await write(cluster, "away", 100);
+  await cluster.propose("only one member flushes this");
+  await cluster.settled();
+  await other.machine.flush();
+  await cluster.start(follower.nodeId);
+  await cluster.until(() => follower.machine.receivedBytes > 2_000, "a part of it is there");
+  return [follower, leader, other];
+}
+
+for (const writeCount of [0, 10]) {
+  Deno.test(`a raft snapshot completes while the leader keeps changing, with ${writeCount} writes per term`, () =>
+    TestCluster.run(slowTransfers, async (cluster) => {
+      const [follower, ...leaders] = await beginTransfer(cluster);
+      for (let term = 0; follower.machine.texts.length < 101 + term * writeCount; term++) {
+        ok(term < 15, `It has received ${follower.machine.receivedBytes} bytes`);
+        const [old, next] = [leaders[term % 2], leaders[1 - term % 2]];
+        await old.group.transfer(next.nodeId, cluster.deadline(old));
+        await write(cluster, `term ${term}`, writeCount);
+        await cluster.pass(1_000);
+      }
+      await cluster.settled();
+      equal(follower.group.statistics().installedCount, 1);
+    }));
+}
+
+Deno.test("a raft snapshot from a former leader that stops responding is fetched from the new one", () =>
+  TestCluster.run(slowTransfers, async (cluster) => {
+    const [follower, leader, other] = await beginTransfer(cluster);
+    // Now the new leader has the entries after the snapshot that is being fetched.
+    await leader.group.transfer(other.nodeId, cluster.deadline(leader));
+    await cluster.pass(1_000);
+    await other.group.transfer(leader.nodeId, cluster.deadline(other));
+    await cluster.pass(1_000);
+    cluster.crash(other.nodeId);
+    await cluster.until(() => follower.machine.texts.length === 101, "it has caught up", 9_000);
+  }));

@@ -128,3 +128,21 @@ Deno.test("a follower catches up by a raft snapshot while writes go on", () =>
     await writing;
     ok(isClose);
   }));
+
+Deno.test("a former leader keeps its log for a follower that fetches a snapshot, within the bounds", () => {
+  for (const end of ["time", "size"]) {
+    const { clock, state, truncation, truncated } = open();
+    state.list = [
+      follower(2, 100, 0),
+      followerOf(3, { state: "snapshot", matchIndex: 0, heardAtMs: 0 }),
+    ];
+    truncation.review();
+    Object.assign(state, { role: "follower", list: [] });
+    truncation.review();
+    deepEqual(truncated, []);
+    if (end === "time") clock.jump(1_001);
+    else truncation.relieve();
+    truncation.review();
+    deepEqual(truncated, [100]);
+  }
+});
