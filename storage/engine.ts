@@ -39,6 +39,7 @@ import {
   searchTables,
   versionsInSteps,
   type VersionSpan,
+  type VersionWalk,
 } from "./lsm/engine_reads.ts";
 import { type EngineSnapshot, takeSnapshot } from "./transfer/engine_snapshot.ts";
 import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts";
@@ -402,13 +403,9 @@ export class Engine {
   }
 
   /** As `versions`, for committed entries. Yields undefined instead of blocking on a slow disk. */
-  versionsInSteps(
-    key: string,
-    from: number,
-    task: ReadTask,
-  ): Iterable<FoundEntry | undefined> {
+  versionsInSteps(key: string, walk: VersionWalk): Iterable<FoundEntry | undefined> {
     this.#lifecycle.check();
-    return versionsInSteps(this.#tree, { key, from, task });
+    return versionsInSteps(this.#tree, key, walk);
   }
 
   /**
@@ -455,7 +452,7 @@ export class Engine {
 
   /**
    * Yields the values and tombstones of a range by key, newest first, each valid until the next step; undefined instead
-   * of blocking on a slow disk. Those up to the version `after` may be left out. It ignores drops.
+   * of blocking on a slow disk. Those outside the span of versions may be left out. It ignores drops.
    *
    * @throws {StorageError} `version_vacuumed`, `corruption`, `io`, `closed`, from its steps.
    */

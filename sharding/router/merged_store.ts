@@ -13,7 +13,6 @@ import {
   linkSpace,
   mapReads,
   type RangeSize,
-  type ReadTask,
   requestSpace,
   sumOfSizes,
   userSpace,
@@ -104,11 +103,10 @@ export class MergedStore implements ReadStore {
 
   versionsInSteps(
     treeKey: string,
-    from: number,
-    task: ReadTask,
+    walk: Parameters<Engine["versionsInSteps"]>[1],
   ): Iterable<StoreEntry | undefined> {
     const store = this.#storeOf(treeKey);
-    return store.versionsInSteps?.(treeKey, from, task) ?? store.versions(treeKey, from);
+    return store.versionsInSteps?.(treeKey, walk) ?? store.versions(treeKey, walk.from);
   }
 
   cursor(range: StoreRange): StoreCursor {

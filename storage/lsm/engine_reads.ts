@@ -178,13 +178,14 @@ export function* entriesIn(
   };
   const isWanted = (key: string) =>
     cursor.isValid && cursor.key === key && cursor.version > after && cursor.version <= through;
+  const span = { after, through };
   let passedCount = 0;
   using mover = new CursorMover(cursor, task);
   yield* mover.seek(start, versionMax);
   while (cursor.isValid) {
     const { key } = cursor;
     const newest = isWanted(key) ? current() : undefined;
-    yield* mover.next();
+    yield* mover.nextIn(span);
     if (newest === undefined) {
       if (++passedCount % passedPerStep === 0) yield undefined;
     } else if (!isWanted(key)) {
@@ -218,13 +219,14 @@ export type RangeSpan = Pick<VersionSpan, "after" | "through" | "task"> & {
 /** See `Engine.hasWrites`. */
 export function* hasWritesIn(
   tree: Pick<Tree, "files" | "memtables">,
-  { start, end, after, through, task }: RangeSpan,
+  span: RangeSpan,
 ): Steps<boolean> {
+  const { start, end, after, through, task } = span;
   using opened = openCursor(tree, { start, end }, { after });
   const { inner } = opened;
   using mover = new CursorMover(inner, task, { start, end });
   yield* mover.seek(start, versionMax);
-  for (let count = 1; inner.isValid && inner.key < end; yield* mover.next()) {
+  for (let count = 1; inner.isValid && inner.key < end; yield* mover.nextIn(span)) {
     if (inner.version > after && inner.version <= through) return true;
     if (count++ % passedPerStep === 0) yield;
   }
@@ -232,29 +234,44 @@ export function* hasWritesIn(
 }
 
 /** A range whose first key begins at `startVersion`. */
-export type ResumedSpan = Omit<RangeSpan, "through"> & { readonly startVersion: number };
+export type ResumedSpan = RangeSpan & { readonly startVersion: number };
 
 /** See `Engine.rawEntries`. */
 export function* rawEntriesIn(
   tree: Pick<Tree, "files" | "memtables">,
-  { start, startVersion, end, after, task }: ResumedSpan,
+  span: ResumedSpan,
 ): Generator<(FoundEntry & { readonly key: string }) | undefined, void, undefined> {
+  const { start, startVersion, end, after, task } = span;
   using opened = openCursor(tree, { start, end }, { after });
   const { inner } = opened;
   using mover = new CursorMover(inner, task, { start, end });
   yield* mover.seek(start, startVersion);
-  for (; inner.isValid && inner.key < end; yield* mover.next()) yield inner;
+  for (; inner.isValid && inner.key < end; yield* mover.nextIn(span)) yield inner;
+}
+
+/** A walk over the versions of one key, newest first. */
+export interface VersionWalk {
+  readonly from: number;
+  readonly task: ReadTask;
+  /** After `afterCount` entries, the walk leaves out those above `version`, except for the oldest of them. */
+  readonly skip?: { readonly afterCount: number; readonly version: number };
 }
 
 /** See `Engine.versionsInSteps`. */
 export function* versionsInSteps(
   tree: Pick<Tree, "files" | "memtables">,
-  { key, from, task }: { key: string; from: number; task: ReadTask },
+  key: string,
+  { from, task, skip }: VersionWalk,
 ): Generator<FoundEntry | undefined, void, undefined> {
   const range = { start: key, end: `${key}\0` };
   using opened = openCursor(tree, range);
   const { inner } = opened;
   using mover = new CursorMover(inner, task, range);
   yield* mover.seek(key, Math.min(from, tree.memtables.newestVersion));
-  for (; inner.isValid && inner.key === key; yield* mover.next()) yield inner;
+  for (let count = 0; inner.isValid && inner.key === key; count++, yield* mover.next()) {
+    if (count === skip?.afterCount && inner.version > skip.version) {
+      yield* mover.seekBefore(key, skip.version);
+    }
+    yield inner;
+  }
 }

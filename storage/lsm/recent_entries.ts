@@ -37,7 +37,7 @@ export function* recentEntriesIn(
         // A view would keep the whole block in memory.
         found.push({ key, version, kind, value: source.slice(valueStart, valueEnd) });
       }
-      for (const _ of mover.next()) yield [];
+      for (const _ of mover.nextIn(span)) yield [];
       if (count % entriesPerStep !== 0) continue;
       yield found;
       found = [];

@@ -11,6 +11,7 @@
  *
  * @module
  */
+import { partitionPoint } from "../env/mod.ts";
 import type { EntryKind } from "../model/cursor.ts";
 
 /** No row. */
@@ -19,6 +20,8 @@ export const none = -1;
 const rowCountStart = 64;
 const slabSizeBytesStart = 4_096;
 const slabSizeBytesMax = 1_048_576;
+/** A search follows this many links before it uses a list of the chain's rows. */
+const walkedCountMax = 16;
 
 /** Rows in order of arrival. */
 export class EntryColumns {
@@ -41,6 +44,8 @@ export class EntryColumns {
   readonly #slabs: Uint8Array[] = [new Uint8Array(slabSizeBytesStart)];
   #openSlab = 0;
   #openSlabFill = 0;
+  /** By oldest row, the rows of each long chain in which an old version was searched, oldest first. */
+  readonly #listedChains = new Map<number, number[]>();
 
   /** Adds a row without links and returns it. */
   add(version: number, kind: EntryKind, source: Uint8Array, start: number, end: number): number {
@@ -75,24 +80,31 @@ export class EntryColumns {
   /** Returns the newest row of a chain at or below `version`, or `none`. */
   newestAtOrBelow(head: number, version: number): number {
     let row = head;
-    while (row !== none && this.versions[row] > version) row = this.older[row];
+    for (let count = 0; row !== none && this.versions[row] > version; count++) {
+      if (count === walkedCountMax) return this.#searchChain(head, version);
+      row = this.older[row];
+    }
     return row;
   }
 
   /** Returns the oldest row of a chain above `version`, or `none`. */
   oldestAbove(head: number, version: number): number {
-    let row = head;
-    let found = none;
-    while (row !== none && this.versions[row] > version) {
-      found = row;
-      row = this.older[row];
-    }
-    return found;
+    const below = this.newestAtOrBelow(head, version);
+    if (below === none) return this.oldest(head);
+    return below === head ? none : this.newer[below];
   }
 
   /** Returns the oldest row of a chain. */
   oldest(head: number): number {
     return ~this.newer[head];
+  }
+
+  /** A binary search. The list catches up with the chain here, so that writes pay nothing for it. */
+  #searchChain(head: number, version: number): number {
+    const rows = this.#listedChains.getOrInsertComputed(this.oldest(head), (oldest) => [oldest]);
+    for (let row = rows[rows.length - 1]; row !== head;) rows.push(row = this.newer[row]);
+    const count = partitionPoint(rows, (row) => this.versions[row] <= version);
+    return count === 0 ? none : rows[count - 1];
   }
 
   #fill(row: number, kind: EntryKind, source: Uint8Array, start: number, end: number): void {

@@ -231,8 +231,9 @@ export class Memtable {
         if (leaf.newestVersion <= after) continue;
         const { keys, heads } = leaf;
         for (count += keys.length; slot < keys.length; slot++) {
-          for (let row = heads[slot]; row !== none && versions[row] > after; row = older[row]) {
-            if (versions[row] > through || keys[slot] >= end) continue;
+          if (keys[slot] >= end) break;
+          const newest = rows.newestAtOrBelow(heads[slot], through);
+          for (let row = newest; row !== none && versions[row] > after; row = older[row]) {
             const value = rows.slabOf(row).subarray(offsets[row], offsets[row] + sizes[row]);
             found.push({
               key: keys[slot],

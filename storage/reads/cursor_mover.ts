@@ -3,13 +3,16 @@
  *
  * @module
  */
-import type { Cursor } from "../model/cursor.ts";
+import { type Cursor, versionMax } from "../model/cursor.ts";
 import type { Steps } from "../env/mod.ts";
 import { ReadAhead, type ScanBounds } from "./read_ahead.ts";
 import { blockMiss } from "../cache/block_miss.ts";
 import type { ReadTask } from "./read_task.ts";
 
 type Move = (cursor: Cursor) => void;
+
+/** The steps over unwanted versions of one key before a seek replaces them. */
+const skippedCountMax = 12;
 
 const noPauses: readonly undefined[] = [];
 const next: Move = (cursor) => cursor.next();
@@ -21,6 +24,8 @@ export class CursorMover implements Disposable {
   readonly #task: ReadTask | undefined;
   readonly #forward: ReadAhead;
   readonly #backward = new ReadAhead({ reverse: true });
+  #skippedKey = "";
+  #skippedCount = 0;
 
   /** @param task Without it, moves read synchronously and never pause. */
   constructor(cursor: Cursor, task: ReadTask | undefined, bounds?: ScanBounds) {
@@ -44,6 +49,18 @@ export class CursorMover implements Disposable {
     const { key, version } = this.cursor;
     if (this.#tryMove(this.#forward, next)) return noPauses;
     return this.#retry(this.#forward, key, (cursor) => cursor.seek(key, version - 1));
+  }
+
+  /** As `next`, but may pass entries whose versions are outside (after, through]. */
+  nextIn(
+    { after, through }: { readonly after: number; readonly through: number },
+  ): Iterable<undefined> {
+    const { key, version } = this.cursor;
+    if (version > after && version <= through) return this.next();
+    this.#skippedCount = key === this.#skippedKey ? this.#skippedCount + 1 : 1;
+    this.#skippedKey = key;
+    if (this.#skippedCount < skippedCountMax) return this.next();
+    return version > through ? this.seek(key, through) : this.seek(`${key}\0`, versionMax);
   }
 
   previous(): Iterable<undefined> {

@@ -11,13 +11,12 @@ import {
   type Catalog,
   claimSpace,
   emptyCatalog,
-  EntryKind,
   linkSpaces,
   type LoadSteps,
   type ReadPolicy,
   ReadTask,
   runLoadSteps,
-  versionMax,
+  StorageError,
 } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { probeIndexed } from "../indexes/collapse.ts";
@@ -291,11 +290,11 @@ function probePast(
       `Cannot revert to version ${past.version}: the newest is ${newestVersion}`,
     );
   }
-  // Applying stops at that version too.
-  for (const entry of store.versions(treeKeyOf(past.key), versionMax)) {
-    if (entry.version > past.version) continue;
-    const { kind, source, valueStart, valueEnd } = entry;
-    if (kind === EntryKind.value) valueBodyStart(source, valueStart, valueEnd);
-    break;
+  try {
+    const bytes = store.get(treeKeyOf(past.key), past.version)?.bytes;
+    if (bytes !== undefined) valueBodyStart(bytes, 0, bytes.length);
+  } catch (error) {
+    // Applying reports that as a result.
+    if (!(error instanceof StorageError && error.code === "version_vacuumed")) throw error;
   }
 }

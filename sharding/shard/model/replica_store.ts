@@ -12,7 +12,6 @@ import type {
   EntryKind,
   FoundEntry,
   RangeSize,
-  ReadTask,
   VisibleRange,
 } from "../../../storage/mod.ts";
 
@@ -78,11 +77,7 @@ export interface ReadStore {
    */
   versions(key: string, from: number): Iterable<StoreEntry>;
   /** As `versions`, but yields undefined instead of blocking on a slow disk. A store in memory needs none. */
-  versionsInSteps?(
-    key: string,
-    from: number,
-    task: ReadTask,
-  ): Iterable<StoreEntry | undefined>;
+  versionsInSteps?: Engine["versionsInSteps"];
   /** See `Engine.hasWrites`. Returns undefined if it cannot tell. Applying a command never needs it. */
   hasWrites?(span: Parameters<Engine["hasWrites"]>[0]): Steps<boolean | undefined>;
   /** See `Engine.recentEntries`. Only archiving needs it. */

@@ -57,7 +57,7 @@ export async function readHistory(
   options: HistoryOptions,
   source: HistorySource,
 ): Promise<KeyHistory> {
-  const { clock, horizons, version } = source;
+  const { store, clock, horizons, version } = source;
   const { deadlineMs } = options;
   const check = () => checkDeadline(clock.monotonicMs(), deadlineMs);
   check();
@@ -65,7 +65,9 @@ export async function readHistory(
   const limitWait = (wait: Promise<unknown>) => waitForDisk(wait, { clock, deadlineMs });
   const task = new ReadTask({ slices: new Slices(clock), limitWait, check });
   let count = 0;
-  for (const entry of withEnds(treeKey, source, task)) {
+  const entries = store.versionsInSteps?.(treeKey, { from: version, task, skip: walk.skip }) ??
+    store.versions(treeKey, version);
+  for (const entry of withEnds(treeKey, source, entries)) {
     if (entry !== undefined && !walk.takes(entry)) break;
     if (entry === undefined || ++count % stepsPerLook === 0) await task.pause();
   }
@@ -80,15 +82,13 @@ export async function readHistory(
 /** Yields the entries of a key, with a tombstone before each value that has expired or was dropped in its place. */
 function* withEnds(
   treeKey: string,
-  { store, horizons, version }: HistorySource,
-  task: ReadTask,
+  { horizons, version }: HistorySource,
+  entries: Iterable<StoreEntry | undefined>,
 ): Generator<StoreEntry | undefined, void, undefined> {
   const drops = dropsOver(dropsOf(horizons), treeKey);
   const goneVersion = hiddenThrough(dropsOf(horizons), treeKey, horizonOf(horizons, treeKey));
   // The next newer version. An expiry at that very version was no event.
   let newerVersion = version + 1;
-  const entries = store.versionsInSteps?.(treeKey, version, task) ??
-    store.versions(treeKey, version);
   for (const entry of entries) {
     if (entry === undefined) {
       yield entry;
@@ -140,6 +140,15 @@ class HistoryWalk {
     // The newest version is shown anyway, and a rule for one version does not keep it once it expired.
     this.#keptCount = rule?.versionCount === 1 ? 0 : rule?.versionCount ?? 0;
     this.#countedFrom = rule?.countedFrom ?? Infinity;
+  }
+
+  /**
+   * The entries of earlier pages matter only if a rule counts them or the horizon is among them. The last one is read
+   * too, because it tells whether the value before it has expired.
+   */
+  get skip(): { readonly afterCount: number; readonly version: number } {
+    const { before = Infinity } = this.#options;
+    return { afterCount: this.#keptCount, version: Math.max(before - 1, this.#horizon) };
   }
 
   /** Shows an entry or leaves it out. Returns false if the history ends before it. */

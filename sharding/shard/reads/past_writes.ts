@@ -132,7 +132,7 @@ async function readTree(
     throw new ShardError("no_shard", "Cannot list the writes: this node stores no data");
   }
   let [examinedCount, sizeBytes] = [0, 0];
-  for (const entry of tree.rawEntries({ ...first, end, after, task })) {
+  for (const entry of tree.rawEntries({ ...first, end, after, through: at, task })) {
     if (entry === undefined || ++examinedCount % entriesPerPause === 0) await task.pause();
     if (entry === undefined) continue;
     const { key: treeKey, version, kind, source, valueStart, valueEnd } = entry;

@@ -1,4 +1,4 @@
-import { deepEqual, equal, notEqual } from "node:assert/strict";
+import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
 import { EntryKind } from "../../../storage/model/cursor.ts";
 import { EntryColumns, none } from "../../../storage/memtable/entry_columns.ts";
 
@@ -47,4 +47,25 @@ Deno.test("EntryColumns.replace() does not change the bytes of the old value", (
   deepEqual([...view], [7, 7]);
   equal(rows.valueBytes, 3);
   notEqual(rows.offsets[row], view.byteOffset);
+});
+
+Deno.test("EntryColumns finds each version of a long, growing chain in logarithmic time", () => {
+  const count = 4_096;
+  const chain = chainOf(Array.from({ length: count }, (_, index) => 2 * index + 2));
+  const { rows } = chain;
+  const head = rows.add(2 * count + 2, EntryKind.value, noBytes, 0, 0);
+  equal(rows.newestAtOrBelow(chain.head, 2), 0);
+  rows.link(head, chain.head);
+  let readCount = 0;
+  for (const column of ["versions", "older", "newer"] as const) {
+    const get = (target: object, name: string) => (readCount++, Reflect.get(target, name));
+    Object.assign(rows, { [column]: new Proxy(rows[column], { get }) });
+  }
+  for (let version = 0; version <= 2 * count + 3; version++) {
+    readCount = 0;
+    const aboveRow = Math.floor(version / 2);
+    equal(rows.newestAtOrBelow(head, version), aboveRow - 1);
+    equal(rows.oldestAbove(head, version), aboveRow > head ? none : aboveRow);
+    ok(readCount < 120, `${readCount} reads at version ${version}`);
+  }
 });

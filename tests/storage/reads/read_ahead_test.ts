@@ -119,7 +119,9 @@ Deno.test("Scans and histories pass a key with many blocks of versions without b
     deepEqual(await scan({ end: keys[9], version, reverse: true }), keys.slice(0, 9).reverse());
   }
   ok(counts.inFlightCountMax >= 3, "A seek loads from all tables at once");
-  const history = await collect((task) => engine.versionsInSteps(keys[5], versionMax, task));
+  const history = await collect((task) =>
+    engine.versionsInSteps(keys[5], { from: versionMax, task })
+  );
   deepEqual(history.map(({ version }) => version), versions.toReversed());
   const entries = await collect((task) => engine.entries({ after: 0, through: 81, task }));
   deepEqual(

@@ -70,7 +70,7 @@ const cases: { name: string; command: Command; want: string[]; first: string }[]
   {
     name: "the key and the past of a revert with a condition",
     command: { kind: "revert", key: "a", toVersion: 9, condition: { kind: "exists" } },
-    want: ["ka", "ka.."],
+    want: ["ka", "ka"],
     first: "a",
   },
   {
@@ -119,16 +119,6 @@ Deno.test("probe() reads the old value of a linked key only if applying will", (
   deepEqual(readBy(put, { correctionMicros: 1 }), ["kk", record]);
   deepEqual(readBy(put, settingsOf(1, { kind: "merge" })), ["kk", record]);
   deepEqual(readBy(put, settingsOf(1, { kind: "both" })), [record, marker].sort());
-});
-
-Deno.test("probe() of a revert walks down to the version that applying will find", () => {
-  const store = new RecordingStore();
-  for (const version of [10, 20, 30, 40]) new AppliedStore(store).run(version, putText("a", ""));
-  store.seen.length = 0;
-  const touched = footprint({ kind: "revert", key: "a", toVersion: 25 });
-  probe(touched, { request: undefined, store, version: 40 });
-  deepEqual(store.seen, ["ka..", "ka at 40", "ka at 30", "ka at 20"]);
-  equal(store.closedCount, 1);
 });
 
 Deno.test("probe() reads everything that applying will read", () => {
