@@ -219,6 +219,12 @@ export function textField<Value>(
 /** Any text. */
 export const text: Field<string> = textField("text", (given) => given);
 
+/** Text that names something, so that an empty one is a mistake. */
+export const nonEmptyText: Field<string> = textField(
+  "text that is not empty",
+  (given) => given || undefined,
+);
+
 /** True or false in a body. */
 export const boolean: Field<boolean> = {
   rule: "true or false",

@@ -38,7 +38,7 @@ const skippedRoutes: Readonly<Record<string, RegExp>> = {
   "Its binary messages come only from another cluster": /^answerLink$/,
 };
 
-/** These need a state that the test does not set up, so their examples are only shown to be well-formed. */
+/** These need a state that the test does not set up. Their examples get no 400, so each mistake must. */
 const statefulRoutes =
   /Standby(To)?$|^(startRestore|(check|rehearse)Promotion|(override|dismiss)Fencing|listDivergedWrites|runSwitchoverStep|decideConflict|forgetArchive|adoptItems|getLink|checkLink)$/;
 
@@ -153,7 +153,13 @@ Deno.test("every route refuses unknown options, empty selectors and empty condit
           continue;
         }
         const { status } = await sender.send(route.method, mistaken);
-        if (status < 400 || status >= 500) accepted.push(`${name} (${status})`);
+        // A well-formed condition, or an empty name, is refused because of the state.
+        const isByState = mistake === "empty path" ||
+          (mistake === "other If-Match" && route.headers?.includes("If-Match"));
+        const isRefused = statefulRoutes.test(operation) && !isByState
+          ? status === 400
+          : status >= 400 && status < 500;
+        if (!isRefused) accepted.push(`${name} (${status})`);
       }
       deepEqual(accepted, []);
       if (isWrite) {

@@ -22,10 +22,10 @@ import {
   duration,
   type Field,
   givenMoment,
+  nonEmptyText,
   readFields,
   required,
   schemaOf,
-  text,
 } from "../../wire/fields.ts";
 import {
   described,
@@ -40,12 +40,12 @@ import { type Job, jobResponse, type Jobs } from "./jobs.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 
 const restoreFields = {
-  from: required(text),
+  from: required(nonEmptyText),
   past: pastName,
   to: givenMoment,
   renewTtl: boolean,
   withTokens: boolean,
-  pendingLog: text,
+  pendingLog: nonEmptyText,
 };
 
 const promotionTarget: Field<NonNullable<PromotionOptions["to"]>> = {

@@ -13,6 +13,7 @@ import {
   type Field,
   type Fields,
   integer,
+  nonEmptyText,
   readFields,
   required,
   schemaOf,
@@ -37,7 +38,7 @@ const fieldsOfStep: Record<SwitchoverStep["step"], Fields> = {
   fence: {
     id: required(id),
     successor: required(successor),
-    standbyId: required(text),
+    standbyId: required(nonEmptyText),
     timeline: required(text),
     archive: text,
   },
@@ -58,7 +59,7 @@ const fieldsOfStep: Record<SwitchoverStep["step"], Fields> = {
 };
 
 const step = required(word(...Object.keys(fieldsOfStep) as SwitchoverStep["step"][]));
-const clusterId = required(text);
+const clusterId = required(nonEmptyText);
 const allFields = {
   step,
   clusterId,

@@ -9,7 +9,7 @@ import { traits } from "../../middleware/route_traits.ts";
 import { type Command, linksOf, policyOf, ShardError, traitsOf } from "../../node/mod.ts";
 import { adopt, isItemId, readWithOwner, requireLocal } from "../../queues/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { flag, integerText, required, text, unreadable } from "../../wire/fields.ts";
+import { flag, integerText, nonEmptyText, required, text, unreadable } from "../../wire/fields.ts";
 import { keyShown } from "../../wire/keys.ts";
 import { queueItemCountMax } from "../../wire/limits.ts";
 import { itemRoleOf, parseItemName } from "../../queues/formats/queue_item.ts";
@@ -37,7 +37,7 @@ export const adoptRoute = route({
     force: "Adopt even if that cluster may still be running its jobs",
   },
   query: {
-    from: required(text),
+    from: required(nonEmptyText),
     limit: integerText(1, queueItemCountMax),
     after: text,
     force: flag,
