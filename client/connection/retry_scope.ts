@@ -37,8 +37,8 @@ const repeatableCountMax = 1_024;
 
 const hiddenWarning: Warning = {
   code: "retry_scope_hidden",
-  message: "A proxy hides the response header Ankylo-Retry-Scope, so a write that is retried on " +
-    "another cluster may be applied twice. Let it pass that header, and expose it to browsers",
+  message: "A proxy hides the response header Ankylo-Retry-Scope, so a write whose outcome is " +
+    "unknown is not retried. Let it pass that header, and expose it to browsers",
 };
 
 /** What one client knows about scopes. */
@@ -137,6 +137,8 @@ export class ScopedWrite {
       this.#isInDoubt ||= !this.#isAsking;
       // The cluster may be gone. A write that only asks it for its scope can still move to its successor.
       if (!error.problem?.code) this.#known.id = undefined;
+      // Without a scope, another cluster would execute a retry.
+      if (this.#isInDoubt && this.#scope === undefined) throw unknownOutcome(error);
     }
     if (stated === undefined) {
       // A gateway may have replaced the body as well as the headers.
@@ -167,7 +169,7 @@ export class ScopedWrite {
 function unknownOutcome(cause: AnkyloError): AnkyloError {
   const detail =
     "The write may or may not have been applied: an attempt got no response, and the cluster " +
-    "that responds now cannot know its outcome. Read the data before you repeat the write";
+    "that responds now may not know its outcome. Read the data before you repeat the write";
   const problem = { status: 504, code: "outcome_unknown", detail };
   const error = new AnkyloError("unknown", detail, problem, cause);
   return classified(error, "unreachable", { ...failureOf(cause), isInDoubt: true });

@@ -111,6 +111,26 @@ Deno.test("a client writes, with a warning, through a proxy that hides the retry
     deepEqual(seen, [428, "retry_scope_hidden", 200, 200]);
   }));
 
+Deno.test("behind a proxy that hides the scope, a write in doubt is not sent again", () =>
+  withNode(async (_run, { url }) => {
+    let isCutting = false;
+    await using db = connect(url, {
+      routing: false,
+      onWarning: () => {},
+      fetch: async (target, init) => {
+        const answer = await fetch(target, init);
+        const body = await answer.bytes();
+        if (!isCutting) return new Response(body, { status: answer.status });
+        isCutting = false;
+        throw new TypeError("connection reset");
+      },
+    });
+    await db.add("n", 1);
+    isCutting = true;
+    await rejects(db.add("n", 1), { code: "unknown" });
+    equal(await db.add("n", 1), 3);
+  }));
+
 Deno.test("a large first write asks for the scope, which counts as no error", () =>
   withNode(async (_run, { url }) => {
     await using db = connect(url, { routing: false, timeout: "1m" });

@@ -197,6 +197,20 @@ class OnAScript(unittest.TestCase):
             len({(one.content, one.headers["idempotency-key"]) for one in self.requests}), 1
         )
 
+    def test_a_write_in_doubt_is_not_repeated_behind_a_proxy_that_hides_its_scope(self):
+        executed = []
+
+        def handle(request):
+            if "retry-scope" in request.headers.get("prefer", ""):
+                return httpx.Response(428)
+            executed.append(request)
+            raise httpx.ReadError("reset")
+
+        db = ankylo.Client("https://test", transport=httpx.MockTransport(handle))
+        with self.assertLogs("ankylo"), self.assertRaises(ankylo.UnknownOutcomeError):
+            db.set("a", 1)
+        self.assertEqual(len(executed), 1)
+
     def test_a_write_in_doubt_is_never_called_refused(self):
         quota = {"status": 507, "code": "quota_exceeded", "retryable": True}
         for refusal in (NO_LEADER, quota):

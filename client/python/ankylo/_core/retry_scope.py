@@ -76,13 +76,16 @@ class ScopedWrite:
             # The cluster may be gone. Writes that only ask for its scope can move to a successor.
             if not error.problem.get("code"):
                 self._known.id = None
+            # Without a scope, another cluster would execute a retry.
+            if self._is_in_doubt and self.scope is None:
+                raise _unknown_outcome(error)
         if self._stated is None:
             if error.problem.get("status") != 428:
                 return False
             self._known.hidden_until = now() + _HIDDEN_SECONDS
             logging.getLogger("ankylo").warning(
                 "retry_scope_hidden: A proxy hides the response header Ankylo-Retry-Scope, "
-                "so a write that is retried on another cluster may be applied twice"
+                "so a write whose outcome is unknown is not retried"
             )
         elif kind_of(error) != "wrongScope":
             # Such a failure says nothing about an attempt on another cluster.
@@ -104,7 +107,7 @@ class ScopedWrite:
 def _unknown_outcome(cause: AnkyloError) -> AnkyloError:
     error = UnknownOutcomeError(
         "The write may or may not have been applied: an attempt got no response, and the cluster "
-        "that responds now cannot know its outcome. Read the data before you repeat the write",
+        "that responds now may not know its outcome. Read the data before you repeat the write",
         {"status": 504, "code": "outcome_unknown"},
     )
     return classified(error, "unreachable", cause._urls)
