@@ -81,6 +81,8 @@ export interface Server {
    * not run.
    */
   stop(): Promise<void>;
+  /** True if `stop` could not confirm that the archives have every acknowledged write. Keep the data directory then. */
+  readonly isArchiveInDoubt: boolean;
   /** Answers a request to the API without a socket. Never rejects. */
   fetch(request: Request): Promise<Response>;
   /** URL of the API, with the port that was chosen. @throws {TypeError} before the start, and with `isAlone`. */
@@ -150,6 +152,10 @@ class NodeServer implements Server {
     const { url } = this.#listeners;
     if (url === undefined) throw new TypeError("Cannot get the URL: the server is not listening");
     return url;
+  }
+
+  get isArchiveInDoubt(): boolean {
+    return this.#assembly?.isArchiveInDoubt() ?? false;
   }
 
   get etcdUrl(): string {

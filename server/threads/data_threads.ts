@@ -64,6 +64,8 @@ const entry = new URL("./data_worker.ts", import.meta.url);
 
 /** The further data threads; none by default. */
 export class DataThreads {
+  /** Set if a thread has closed without confirming that the archives have its writes. */
+  isArchiveInDoubt = false;
   readonly #config: DataThreadsConfig;
   readonly #threads: (DataThread & { readonly worker: Worker })[] = [];
   #isStarted = false;
@@ -130,9 +132,10 @@ export class DataThreads {
     await Promise.all(
       this.#threads.map(async ({ port, worker }) => {
         // One that has failed is told of already.
-        await port.call("close", archiveMs).catch((error) =>
-          port.isClosed || this.#config.onFatal(error)
+        const isInDoubt = await port.call("close", archiveMs).catch((error) =>
+          void (port.isClosed || this.#config.onFatal(error))
         );
+        if (isInDoubt === true) this.isArchiveInDoubt = true;
         port.close();
         worker.terminate();
       }),

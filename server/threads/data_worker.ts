@@ -82,11 +82,12 @@ function serve(start: ThreadStart): void {
   port.handle("close", async (archiveMs: number) => {
     closing.abort();
     await opening?.catch(() => {});
-    if (assembly === undefined) return;
+    if (assembly === undefined) return false;
     const { requests, clock } = assembly;
     const deadlineMs = clock.monotonicMs() + archiveMs;
     await Promise.race([requests.idle(), clock.sleep(config.number("handOver"))]);
     await assembly.close(Math.max(0, deadlineMs - clock.monotonicMs()));
+    return assembly.isArchiveInDoubt();
   });
 }
 

@@ -100,7 +100,7 @@ Deno.test("SIGTERM names the archive that it cannot complete, and exits with 0",
       Deno.renameSync(`${folder}/archive`, `${folder}/unmounted`);
       Deno.writeTextFileSync(`${folder}/archive`, "not a directory");
       await put(node, "key", "value");
-      equal(await node.stop(), 0);
+      equal(await node.stop(), 3);
       const line = JSON.parse(node.lines.find((one) => one.includes("archive_incomplete")) ?? "{}");
       deepEqual([line.level, line.archive], ["error", archive]);
       match(`${line.from} ${line.to}`, /^\d{4}-\S+Z \d{4}-\S+Z$/);

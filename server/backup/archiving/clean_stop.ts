@@ -75,6 +75,8 @@ const preference: readonly ArchiverReadiness[] = ["working", "warm", "cold"];
 
 /** The clean stop of one node. It also responds to other nodes that stop. */
 export class CleanStop {
+  /** Set once `run` has logged that an archive lacks writes, or may lack some. */
+  mayLackWrites = false;
   readonly #config: CleanStopConfig;
   readonly #peers: StopPeers;
   readonly #tasks = new Map<string, Task>();
@@ -260,6 +262,7 @@ export class CleanStop {
     const archived = this.#archivedVersion(task);
     const from = archived === 0 ? "the beginning" : timeOf(archived);
     const doubt = this.#whyUnconfirmed(task, survey);
+    this.mayLackWrites ||= doubt !== undefined || status === "open";
     if (doubt !== undefined) {
       return node.logger.log("warn", "archive_unconfirmed", { archive, from, reason: doubt });
     }

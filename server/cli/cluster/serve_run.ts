@@ -63,6 +63,11 @@ export async function runServe(io: CliIo, options: Record<string, unknown>): Pro
     await lowerHelperPriority(memoryPlan(memoryLimitOf(config)).helperNiceness);
   }
   const exitCode = await runServer({ config, io, trim });
+  if (exitCode === exitCodes.incomplete) {
+    const message = "The node has stopped, but its archive may lack writes. " +
+      "Keep the data directories, and start the cluster again to archive them";
+    throw new CliError("archive_incomplete", message, { exitCode });
+  }
   if (exitCode !== exitCodes.done) {
     throw new CliError("stopped", "The node stopped after a failure", { exitCode });
   }
@@ -152,7 +157,7 @@ export async function runServer(options: RunOptions): Promise<number> {
       timer?.cancel();
     }
     await server.stop();
-    return exitCodes.done;
+    return server.isArchiveInDoubt ? exitCodes.incomplete : exitCodes.done;
   } finally {
     for (const [signal, listener] of listeners) Deno.removeSignalListener(signal, listener);
     globalThis.removeEventListener("unhandledrejection", onRejection);
