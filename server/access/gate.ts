@@ -60,7 +60,16 @@ export function submit(
   exchange.usage.submitted(command);
   const refusalOf = refusal ? () => refusal : isInDoubt ? undefined : exchange.quotas.refusalOf;
   const marked = isMove && command.kind === "transaction" ? { ...command, isMove } : command;
-  const options = { deadlineMs, writer, label, request, refusalOf, budgetBytes, isVerbatim };
+  const options = {
+    deadlineMs,
+    writer,
+    label,
+    request,
+    refusalOf,
+    budgetBytes,
+    // A move rewrites a job that was accepted when it was enqueued.
+    isVerbatim: isVerbatim ?? (marked.kind === "transaction" && marked.isMove),
+  };
   const unmarked = isMove ? undefined : unmarkedWritesIn(command);
   const running = unmarked === undefined
     ? database.run(marked, options)

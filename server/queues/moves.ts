@@ -118,15 +118,19 @@ export async function move(
 ): Promise<Moved> {
   const { key } = job.entry;
   const { request, numbers = [], checks = [], isMaintenance } = options;
+  const { undelivered = [] } = target;
   const run = (attempt: number, [first, ...others]: readonly Mutation[]): Promise<CommandResult> =>
     store.submit({
       kind: "transaction",
       checks: [...checksOf(job, target), ...checks],
       mutations: [first, ...request === undefined ? [] : remembering(key, numbers), ...others],
       reads: [],
-    }, { request: attemptOf(request, attempt), purpose: isMaintenance ? "maintenance" : "move" });
+    }, {
+      request: attemptOf(request, attempt),
+      purpose: isMaintenance ? "maintenance" : "move",
+      isVerbatim: attempt > 0 || undelivered.length === 0,
+    });
 
-  const { undelivered = [] } = target;
   const sets = undelivered.map((key): Mutation => ({ op: "set", key, value: job.value }));
   let result = await run(
     0,

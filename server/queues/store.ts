@@ -38,6 +38,8 @@ export interface CommitOptions {
    * a move that is due whoever asks, so it needs no permission.
    */
   readonly purpose: "write" | "move" | "maintenance";
+  /** False for a move that stores a payload outside its queue, where indexes must be able to read it. */
+  readonly isVerbatim?: boolean;
   readonly label?: string;
   /** The keys of the caller's own mutations. Any other item that the command writes is a job. */
   readonly callerKeys?: ReadonlySet<string>;

@@ -36,7 +36,7 @@ export function storeOf(exchange: Exchange): QueueStore {
     usage: exchange.usage,
     moveMemory: (deadlineMs) => exchange.resources.separateMemory(deadlineMs),
     mayWrite: (key) => caller.rights.has("write", key),
-    submit(command, { purpose, request, label, callerKeys }) {
+    submit(command, { purpose, request, label, callerKeys, isVerbatim }) {
       if (purpose === "write") {
         return submit(exchange, command, {
           request,
@@ -46,7 +46,7 @@ export function storeOf(exchange: Exchange): QueueStore {
       }
       const deadlineMs = clock.monotonicMs() + stepMs;
       const view = purpose === "move" ? exchange : unrestricted(exchange);
-      return submit(view, command, { deadlineMs, request, isMove: true });
+      return submit(view, command, { deadlineMs, request, isMove: true, isVerbatim });
     },
     errorOf: (result, key) => refusalOf(result, { key }),
     onFatal: (error) => context.onFatal(error),

@@ -82,10 +82,7 @@ export function withWindowAsTtl<
 
 /** Examines the values that a transaction leaves behind. Those between its mutations do not matter. */
 export function* resultRefusal(
-  { mutations, rules, isMove }: Ruled & {
-    readonly mutations: readonly Mutation<Uint8Array>[];
-    readonly isMove?: boolean;
-  },
+  { mutations, rules }: Ruled & { readonly mutations: readonly Mutation<Uint8Array>[] },
   writes: Effects["writes"],
   commit: Commit,
 ): Steps<CommandResult | undefined> {
@@ -100,8 +97,7 @@ export function* resultRefusal(
     if (reason !== undefined) return { outcome: "refused", reason, key };
     if (commit.meter.isDue(envelope.length)) yield;
   }
-  // A move rewrites a job that was accepted when it was enqueued.
-  if (rules?.isVerbatim !== false || isMove === true || !commit.hasIndex) return undefined;
+  if (rules?.isVerbatim !== false || !commit.hasIndex) return undefined;
   for (const [key, envelope] of writes) {
     const refusal = envelope && indexRefusal(key, envelope, commit);
     if (refusal !== undefined) return refusal;

@@ -24,10 +24,13 @@ interface State {
 
 /** The record of a job is JSON that indexes must not see (`server/queues/formats/job_keys.ts`). */
 const jobRecordType = "application/x-ankylo-job";
-const jobRecordMark = "0~{";
+const jobRecordMark = "/0~{";
+const jobRecordFields: readonly string[] = ["id", "reason", "refusalCount", "take"];
+const jobRecordSizeBytesMax = 65_536;
 /** The bytes that follow V8's header in a string: padding, or the tag of one of its three encodings. */
 const v8StringStarts: readonly number[] = [0x00, 0x22, 0x53, 0x63];
 const encoder = new TextEncoder();
+const decoder = new TextDecoder();
 
 /** Returns whether a write gives a key a new text object under an index on a named field. */
 export function escapesIndexes(key: string, envelope: Uint8Array, state: State): boolean {
@@ -61,8 +64,8 @@ export function holdsTextObject(key: string, { contentType, bytes: body }: NewVa
   switch (documentForm(contentType)) {
     case "text":
     case "bytes":
-      return !(contentType === jobRecordType && key.includes(jobRecordMark)) &&
-        jsonStartingWith(Mark.objectStart, body) !== undefined;
+      return jsonStartingWith(Mark.objectStart, body) !== undefined &&
+        !(contentType === jobRecordType && key.includes(jobRecordMark) && isJobRecord(body));
     case "json":
     case "+json":
       return isObjectInString(body);
@@ -70,6 +73,11 @@ export function holdsTextObject(key: string, { contentType, bytes: body }: NewVa
       return v8StringStarts.includes(body[2]) &&
         isObjectInString(encoder.encode(jsonOf(body, "v8")));
   }
+}
+
+function isJobRecord(json: Uint8Array): boolean {
+  return json.length <= jobRecordSizeBytesMax &&
+    Object.keys(JSON.parse(decoder.decode(json))).every((name) => jobRecordFields.includes(name));
 }
 
 function isObjectInString(json: Uint8Array): boolean {

@@ -5,6 +5,7 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
+import { withTerms } from "../../../../server/queues/formats/queue_item.ts";
 import { placedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { ExactClient, type Reply } from "../../../support/server/exact_client.ts";
 import { built, loneNode } from "../../../support/sharding/indexed_cluster.ts";
@@ -54,6 +55,9 @@ for (const [name, open] of Object.entries(layouts)) {
       await client.send("PUT /v1/kv/user/1?keep_ttl", text, asText),
       await client.send("PUT /v1/kv/user/1", JSON.stringify(text)),
       await client.send("POST /v1/queue/user/mail", text, asText),
+      await client.send("PUT /v1/kv/user/0~%7B1%7D", text, {
+        "content-type": "application/x-ankylo-job",
+      }),
       await commit(client, [set]),
       await commit(client, halves),
     ];
@@ -64,6 +68,23 @@ for (const [name, open] of Object.entries(layouts)) {
     deepEqual(results.map(({ reason }) => reason), ["json_as_text", "json_as_text", undefined]);
     deepEqual(await client.keys("prefix="), ["user/3"]);
     equal((await client.send("POST /v1/queue/user/mail?job_id=one", "{}")).status, 200);
+  });
+
+  Deno.test(`an undelivered text object stays a job instead of escaping an index, on ${name}`, async () => {
+    await using cluster = await open();
+    const client = new ExactClient(cluster);
+    await client.send(`PUT ${uniqueIndex}`, '{"unique":true}');
+    await built(cluster);
+    const value = { bytes: new TextEncoder().encode(text), contentType: "text/plain" };
+    const item = withTerms(value, { pausesMs: [], undelivered: ["user/1"] });
+    const headers = { "content-type": item.contentType };
+    await client.send("POST /v1/queue/mail", new TextDecoder().decode(item.bytes), headers);
+    const take = async (queue: string) =>
+      JSON.parse((await client.send(`POST /v1/queue/${queue}/take?wait=1s`)).text);
+    const { id } = await take("mail");
+    await client.send("POST /v1/queues/mail/release", JSON.stringify({ id }));
+    deepEqual(await client.keys("prefix=user/"), []);
+    equal((await take("mail/dead")).value, text);
   });
 
   Deno.test(`an old text object can be renewed, reverted to and restored, on ${name}`, async () => {
