@@ -65,6 +65,7 @@ import {
   totalsParameters,
   type totalsSchema,
   type TotalsText,
+  unpairedTotals,
 } from "./totals.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 import { warnOfUnknownFields } from "./field_warnings.ts";
@@ -420,6 +421,7 @@ async function checkWhole(
   if (totals?.failure?.limit === "digits" && request.query.totals !== undefined) {
     throw tooManyDigits(request.query.totals, totals.failure);
   }
+  if (totals?.failure?.limit === "unpaired") throw unpairedTotals(totals.failure.key);
   if (stoppedBy === "examined") {
     const limit = exchange.context.config.queryEntryCountMax;
     const catalog = await catalogOf(exchange);

@@ -158,6 +158,15 @@ export function tooManyDigits(
   });
 }
 
+/** Returns the error for a group field that shares an array with another field of the totals. */
+export function unpairedTotals(key: string): RequestError {
+  const message =
+    `Cannot run the query: a group and another field reach into one array of ${keyShown(key)}, ` +
+    "so each group would get the values of all its elements. Give positions, as in items.0.sku, " +
+    "or store each element under its own key";
+  return new RequestError("invalid_request", message, { parameter: "group", ...keyDetails(key) });
+}
+
 function rowObject(row: TotalsRow, totals: Totals, form: BodyForm) {
   const shown = row[0].map((value) => valueObject(value, form));
   const label = shown.length <= 1

@@ -60,7 +60,6 @@ import { outcome, state } from "../queues/queue_requests.ts";
 import { findInvalidJson } from "./declared_json.ts";
 import { explainUnreadable } from "./unreadable_values.ts";
 import { checkJobEdits } from "../queues/queue_links.ts";
-import { refuseUnpairedConditions } from "./unpaired_conditions.ts";
 import { mutationFields, parsedSizeOf, readMutation } from "./mutations.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 import { leaseProblems } from "../../wire/leases.ts";
@@ -156,8 +155,6 @@ export const transactionRoutes = [workerRoute({
     const fields = readFields(transactionFields, value);
     const command = await runSteps(readTransaction(fields, exchange), clock);
     exchange.resources.countOperations(command.mutations.length + command.reads.length);
-    const unpaired = refuseUnpairedConditions(exchange, command);
-    if (unpaired !== undefined) await unpaired;
     const edits = checkJobEdits(exchange, command.mutations);
     if (edits !== undefined) await edits;
     exchange.hasOnlyRead = command.mutations.length === 0;

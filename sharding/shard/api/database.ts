@@ -51,6 +51,8 @@ export interface Database extends RoleSource {
   readonly isRestoreUnknown?: boolean;
   /** The scope in which the cluster executes writes; undefined while it accepts none. */
   readonly retryScope?: RetryScope;
+  /** The name of a linked cluster, which its sessions carry. Undefined while a member may not accept such sessions. */
+  readonly siteName?: string;
   /**
    * The time as versions have it, by this node; on a standby, that of its data. The version of a read is no clock: it
    * may stand still while nobody writes.
@@ -301,7 +303,7 @@ export interface QueryResult extends ScanResult {
   /** Of a validation: the values that are not valid JSON. */
   readonly invalidCount?: number;
   /** The bound that has stopped it; undefined if the answer is whole. */
-  readonly stoppedBy: "examined" | "groups" | "digits" | undefined;
+  readonly stoppedBy: "examined" | "groups" | "digits" | "unpaired" | undefined;
   /** If it was stopped, in the order of keys: the entries are all matches up to this key, if it has come to one. */
   readonly reached: string | undefined;
   /** One for each lane. */

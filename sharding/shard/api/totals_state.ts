@@ -41,4 +41,5 @@ export interface TotalsState {
 /** Too many or too large groups, or a number with too many digits in the field of a measure. */
 export type TotalsFailure =
   | { readonly limit: "groups" }
+  | { readonly limit: "unpaired"; readonly key: string }
   | { readonly limit: "digits"; readonly key: string; readonly measure: number };

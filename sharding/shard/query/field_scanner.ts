@@ -37,6 +37,8 @@ const [letterF, letterN, letterT] = latin1Bytes("fnt");
 
 /** Reads some fields from one document after another. */
 export class FieldScanner {
+  /** Set if a path has met an array in the last document. */
+  hasArray = false;
   /** The index of a path is its bit in a mask. */
   readonly #paths: readonly ValuePath[];
   /** The segments of each path in UTF-8. */
@@ -74,6 +76,7 @@ export class FieldScanner {
     if (this.#endMasks[0] !== 0) return false;
     this.#bytes = bytes;
     this.#itemsEnd = 0;
+    this.hasArray = false;
     const end = this.#objectEnd(start, (1 << this.#paths.length) - 1, 0, 0);
     // The scan of a truncated document continues into the bytes after it.
     return end === to || (end >= 0 && end < to && spaceEnd(bytes, end) >= to);
@@ -142,7 +145,10 @@ export class FieldScanner {
     if (mask === 0) return checkedEnd(bytes, start, jsonDepthMax);
     if (depth > jsonDepthMax) return declined;
     const first = bytes[start];
-    if (first === arrayStart) return this.#arrayEnd(start, mask, nameCount, depth, isNested);
+    if (first === arrayStart) {
+      this.hasArray = true;
+      return this.#arrayEnd(start, mask, nameCount, depth, isNested);
+    }
     const ended = mask & this.#endMasks[nameCount];
     const end = first === objectStart && ended !== mask
       ? this.#objectEnd(start, mask ^ ended, nameCount, depth)

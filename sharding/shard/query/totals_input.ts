@@ -14,7 +14,9 @@ import {
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
-import type { Totals } from "../documents/language.ts";
+import { fieldIdentity, type Totals } from "../documents/language.ts";
+import { crossesArray, sharedParent } from "../documents/pairing.ts";
+import type { ValuePath } from "../documents/positions.ts";
 import { parseLongNumber } from "./exact_sum.ts";
 import type { Operand, TotalsFailure } from "../api/totals_state.ts";
 import type { FieldScanner } from "./field_scanner.ts";
@@ -24,13 +26,18 @@ import type { TotalsInput } from "./totals.ts";
 const longNumberPattern = /[:,[]\s*-?(?:[\d.]{16}|[\d.]+[eE][+-]?\d{3})/;
 /** The group values of a longer document are read in steps. */
 const shortJsonLengthMax = 32_768;
+const sharedPaths = new WeakMap<Totals, readonly ValuePath[]>();
 
-/** Returns what a match contributes to totals, or a failure if one of its operands has too many digits. */
+/** Returns what a match contributes to totals, or a failure if one of its operands has too many digits or its fields are unpaired. */
 export function* totalsInputOf(
-  { groupBy, measures }: Totals,
+  totals: Totals,
   key: string,
   document: Document | undefined,
 ): Steps<TotalsInput | TotalsFailure> {
+  const { groupBy, measures } = totals;
+  if (sharedPathsOf(totals).some((path) => crossesArray(path, document?.object))) {
+    return { limit: "unpaired", key };
+  }
   const hasWhole = groupBy.some(isWholeValue) || measures.some(({ field }) => isWholeValue(field));
   const json = (hasWhole ? rootOf([], document) : document)?.json ?? "";
   const isShort = json.length <= shortJsonLengthMax;
@@ -69,10 +76,12 @@ export function* totalsInputOf(
 
 /** As `totalsInputOf`, for the document that a scanner has accepted. Returns undefined instead of a failure. */
 export function scannedInputOf(
-  { groupBy, measures }: Totals,
+  totals: Totals,
   key: string,
   scanner: FieldScanner,
 ): TotalsInput | undefined {
+  if (scanner.hasArray && sharedPathsOf(totals).length > 0) return undefined;
+  const { groupBy, measures } = totals;
   const operands = new Array<Operand[]>(measures.length);
   for (let place = 0; place < measures.length; place++) {
     const { field, kind } = measures[place];
@@ -88,6 +97,19 @@ export function scannedInputOf(
       : finishSteps(distinct(values, new StepMeter()));
   }
   return { groupValues, operands };
+}
+
+/** Returns the paths at which an array would add the values of one element to the group of another. */
+function sharedPathsOf(totals: Totals): readonly ValuePath[] {
+  return sharedPaths.getOrInsertComputed(totals, ({ groupBy, measures }) => {
+    const groups = groupBy.filter((field) => typeof field !== "number");
+    const operands = measures.map(({ field }) => field);
+    return groups.flatMap((path, at) =>
+      [...groups.slice(at + 1), ...operands].map((other) =>
+        fieldIdentity(path) === fieldIdentity(other) ? path : sharedParent(path, other)
+      )
+    ).filter(({ length }) => length > 0);
+  });
 }
 
 /** Returns the comparable values, each once; null if there is none. */

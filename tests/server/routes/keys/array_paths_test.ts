@@ -12,6 +12,7 @@ import { oversizedText, uniqueTexts } from "../../../../sharding/shard/indexes/u
 import { selector } from "../../../../sharding/shard/query/selection.ts";
 import { finishSteps } from "../../../../storage/env/mod.ts";
 import { type Harness, harness } from "../../../support/server/harness.ts";
+import { putJson } from "../../../support/sharding/entry_building.ts";
 import { ExactClient } from "../../../support/server/exact_client.ts";
 import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
 import { placedCluster } from "../../../sharding/router/placed_cluster.ts";
@@ -156,6 +157,45 @@ Deno.test("a write is refused if different elements can meet its conditions", as
   equal((await client.send("POST /v1/txn", JSON.stringify({ checks, mutations }))).status, 200);
   equal((await sell(client, ["box.name=S", "box.stock>=1"], "box.stock")).outcome, 2);
   equal((await sell(client, ["sizes.name=S", "sizes.name=M"], "box.stock")).outcome, 1);
+});
+
+Deno.test("totals are refused if a group shares an array with another of their fields", async () => {
+  await using cluster = await loneNode();
+  const client = new ExactClient(cluster);
+  const items = [{ sku: "a", qty: 1 }, { sku: "b", qty: 5 }];
+  await client.put("k/0", JSON.stringify({ items, tags: [1, 2], box: items[0], total: 7 }));
+  const send = (query: string) => client.send(`GET /v1/kv?prefix=k/&${query}`);
+  for (
+    const query of ["sku&sum=items.qty", "sku&max=items.qty", "sku,items.qty", "qty&sum=items.qty"]
+  ) {
+    const { status, text } = await send(`group=items.${query}`);
+    const json = JSON.parse(text);
+    deepEqual([status, json.parameter, json.key], [400, "group", "k/0"], query);
+  }
+  for (
+    const [query, sums] of Object.entries({
+      "group=items.0.sku&sum=items.0.qty": [1],
+      "group=box.sku&sum=box.qty": [1],
+      "group=box.sku&sum=items.qty": [6],
+      "group=items.sku&sum=total": [7, 7],
+    })
+  ) {
+    const json = JSON.parse((await send(query)).text);
+    deepEqual(json.groups.flatMap(({ sum }: { sum: object }) => Object.values(sum)), sums, query);
+  }
+});
+
+Deno.test("a write is refused for an array that is stored while the write is on its way", async () => {
+  await using cluster = await loneNode();
+  const client = new ExactClient(cluster);
+  const { database } = cluster.member().node;
+  const run = database.run.bind(database);
+  database.run = async (command, options) => {
+    await run(putJson("k/0", shirt), { deadlineMs: options.deadlineMs });
+    return await run(command, options);
+  };
+  const where = ["sizes.name=S", "sizes.stock>=1"];
+  equal((await sell(client, where, "sizes.0.stock")).outcome, "invalid_request");
 });
 
 Deno.test("a compound unique index pairs the fields of one element, at every level", () => {
