@@ -221,7 +221,11 @@ export class Connection {
 
   /** Notes a version that the client has seen. */
   saw(version: string | null): void {
-    if (version && version > this.session) this.session = version;
+    if (!version || version <= this.session) return;
+    // The last four digits of a session name its site. A versionstamp has zeros there.
+    this.session = version.endsWith("0000")
+      ? version.slice(0, -4) + this.session.slice(-4)
+      : version;
   }
 
   /** Moves on to the next URL after the stream of a watch has ended: its node may be partitioned. */

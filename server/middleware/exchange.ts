@@ -246,7 +246,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   /** Reads session and timeout. @throws {RequestError} `invalid_request`, `version_abandoned`. */
   readCommonHeaders(): void {
     const session = this.header("ankylo-session");
-    if (session !== null) this.#session = parseSession(session, this.context.database.abandoned);
+    if (session !== null) this.#session = parseSession(session, this.context.database);
     this.response.advanceSession(this.#session);
     const timeout = this.header("ankylo-timeout");
     if (timeout !== null) {

@@ -3,13 +3,14 @@
  *
  * @module
  */
-import { isAbandoned } from "../node/mod.ts";
+import { type Database, isAbandoned } from "../node/mod.ts";
 import { RequestError } from "../wire/errors.ts";
 import { duration, type Field, ruleBroken, textField } from "../wire/fields.ts";
 import { formOfBody } from "../wire/forms.ts";
 import { decodeBody } from "../wire/json_steps.ts";
 import { timeoutMsMax } from "../wire/limits.ts";
 import { unpackMessage } from "../wire/message_pack.ts";
+import { isForeignSession } from "../wire/sessions.ts";
 import { parseVersionstamp } from "../wire/times.ts";
 
 /** A body in JSON or MessagePack. */
@@ -24,8 +25,17 @@ const sessionHeader = textField("the Ankylo-Session of an earlier response", par
 const timeoutHeader = duration(1, timeoutMsMax);
 
 /** Returns the version of `Ankylo-Session`. @throws {RequestError} `invalid_request`, `version_abandoned`. */
-export function parseSession(text: string, abandoned: Parameters<typeof isAbandoned>[0]): number {
+export function parseSession(
+  text: string,
+  { abandoned, siteName }: Pick<Database, "abandoned" | "siteName">,
+): number {
   const version = readHeader("Ankylo-Session", sessionHeader, text);
+  if (isForeignSession(text, siteName)) {
+    const message =
+      `The session is from another site, whose writes may not have reached ${siteName}; ` +
+      "send the request to that site, or start a new session with 20 zeros";
+    throw new RequestError("version_abandoned", message, { header: "Ankylo-Session" });
+  }
   if (isAbandoned(abandoned, version)) throw sessionAbandoned();
   return version;
 }

@@ -9,7 +9,7 @@ import type { RequestUsage } from "../telemetry/request_usage.ts";
 import { responseTo } from "../wire/direct_request.ts";
 import type { ProblemBody } from "../wire/errors.ts";
 import { wellFormedJson } from "../wire/portable_json.ts";
-import { versionstampText } from "../wire/times.ts";
+import { sessionText } from "../wire/sessions.ts";
 import {
   GzipPieces,
   isCompressible,
@@ -22,6 +22,7 @@ import type { SharedBody } from "./shared_body.ts";
 
 /** The request that is answered. */
 export interface Recipient {
+  readonly context: { readonly database: { readonly siteName?: string } };
   readonly method: string;
   readonly request: Request;
   readonly headers: Headers;
@@ -157,7 +158,8 @@ export class ResponseBuilder {
     if (this.#to.method !== "PUT") response.headers.append("cache-control", "no-cache");
     if (this.isNegotiated) response.headers.append("vary", "accept");
     if (this.#sessionVersion !== undefined) {
-      response.headers.append("ankylo-session", versionstampText(this.#sessionVersion));
+      const { siteName } = this.#to.context.database;
+      response.headers.append("ankylo-session", sessionText(this.#sessionVersion, siteName));
     }
     if (status >= 400 || this.#to.sendsRequestId) {
       response.headers.append("x-request-id", this.#to.requestId);

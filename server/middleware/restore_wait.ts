@@ -28,5 +28,5 @@ export async function whenRestoreKnown(exchange: Exchange): Promise<void> {
     }
     await clock.sleep(pollMs);
   }
-  if (session !== null) parseSession(session, database.abandoned);
+  if (session !== null) parseSession(session, database);
 }

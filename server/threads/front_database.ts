@@ -156,6 +156,10 @@ export class FrontDatabase implements WorkerDatabase {
     return this.#time.retryScope;
   }
 
+  get siteName(): string | undefined {
+    return this.#time.siteName;
+  }
+
   get isRestoreUnknown(): boolean {
     return this.#time.isRestoreUnknown === true;
   }

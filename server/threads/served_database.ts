@@ -77,7 +77,7 @@ export interface PortOptions {
 /** The part of a database that a front reads without a call. */
 export type DatabaseTime = Pick<
   Database,
-  "versionNow" | "isStill" | "abandoned" | "isRestoreUnknown" | "retryScope"
+  "versionNow" | "isStill" | "abandoned" | "isRestoreUnknown" | "retryScope" | "siteName"
 >;
 
 /** The same, with all that costs more to tell. */
@@ -119,12 +119,12 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   let wasRestoreUnknown: boolean | undefined;
   let toldScope: Database["retryScope"];
   const time = (): DatabaseTime => {
-    const { versionNow, isStill, abandoned, isRestoreUnknown } = database;
+    const { versionNow, isStill, abandoned, isRestoreUnknown, siteName } = database;
     awaitsPromotion = database.mayFollow === true;
     toldAbandoned = abandoned;
     wasRestoreUnknown = isRestoreUnknown;
     toldScope = database.retryScope;
-    return { versionNow, isStill, retryScope: toldScope, abandoned, isRestoreUnknown };
+    return { versionNow, isStill, retryScope: toldScope, abandoned, isRestoreUnknown, siteName };
   };
   const hasNews = () =>
     database.abandoned?.before !== toldAbandoned?.before ||

@@ -170,7 +170,8 @@ export const problemKinds = {
   version_abandoned: {
     status: 410,
     title: "Version discarded by a restore",
-    description: "Start again without the old version, cursor or session.",
+    description:
+      "Start again without the old version, cursor or session. A session of another site gets it too.",
   },
   precondition_failed: {
     status: 412,

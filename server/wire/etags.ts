@@ -6,7 +6,7 @@
 import type { Condition } from "../node/mod.ts";
 import { RequestError } from "./errors.ts";
 import { unreadable } from "./fields.ts";
-import { parseVersionstamp, versionNever } from "./times.ts";
+import { parseConditionVersion, versionNever } from "./times.ts";
 
 /** Headers with entity tags. Weak tags match in `If-None-Match` only. */
 export type ConditionalHeader = "If-Match" | "If-None-Match";
@@ -34,7 +34,7 @@ export function parseEntityTags(header: ConditionalHeader, text: string): "*" | 
       throw unreadable({ header }, "it must be * or a list of ETags or versionstamps");
     }
     const isIgnored = match[1] !== undefined && header === "If-Match";
-    return isIgnored ? versionNever : parseVersionstamp(match[2]) ?? versionNever;
+    return isIgnored ? versionNever : parseConditionVersion(match[2]) ?? versionNever;
   });
 }
 

@@ -14,7 +14,8 @@ export { durationText, parseDurationMs } from "./durations.ts";
 export const versionNever = 0;
 
 const microsPerSecond = 1_000_000;
-const versionstampPattern = /^[0-9a-f]{16}0000$/;
+/** A session is accepted for its version, so the last four digits need not be zeros (`sessions.ts`). */
+const versionstampPattern = /^[0-9a-f]{20}$/;
 /** In a query, a space may arrive as a plus sign, and the plus sign of an offset as a space. */
 const timePattern = new RegExp(
   String.raw`^(\d{4})-(\d\d)-(\d\d)[T +](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d{1,6})\d{0,3})?)?[ +]?` +
@@ -103,7 +104,8 @@ export function parseVersionstamp(text: string): number | undefined {
  * versionstamp that no commit can have is `versionNever`.
  */
 export function parseConditionVersion(text: string): number | undefined {
-  return /^[0-9a-f]{20}$/.test(text) ? parseVersionstamp(text) ?? versionNever : undefined;
+  if (!versionstampPattern.test(text)) return undefined;
+  return text.endsWith("0000") ? parseVersionstamp(text) ?? versionNever : versionNever;
 }
 
 let secondKept = -1;

@@ -18,6 +18,9 @@ const explanations = {
   linked_field_add:
     "the key is linked, and concurrent additions to a field in several clusters would not be summed; " +
     "give the prefix a home, or keep the counter in a key of its own",
+  linked_version_compare:
+    "the key is linked, and a write from another cluster resets its version; compare mod_revision, " +
+    "or give the prefix a home",
   drops_expiry: "that version had a TTL; give keepTtl: true to keep its expiry, a new ttl, " +
     "or keepTtl: false to make the key permanent",
   version_expired:

@@ -115,6 +115,10 @@ export class MergedReplica implements ReplicaView {
     return undefined;
   }
 
+  get siteName(): string | undefined {
+    return this.#replicas[0]?.siteName;
+  }
+
   get isFollowing(): boolean {
     return this.#replicas.some(({ isFollowing }) => isFollowing);
   }

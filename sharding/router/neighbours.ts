@@ -40,6 +40,7 @@ export interface ShardReport {
   /** A catalog may be large. So it is empty here, and tells only that there is one. */
   readonly horizons: Horizons;
   readonly hasLinks?: true;
+  readonly siteName?: string;
   /** Only release 0.6.0 reads it. Without it, that release may round numbers while a member is unreachable. */
   readonly usesExactJson?: true;
   readonly abandoned?: AbandonedSpan;

@@ -31,7 +31,7 @@ export interface PlacedHoldsConfig {
   /** Returns the shards that may have keys of a range. */
   shardsOf(
     range: KeyRange,
-  ): readonly Pick<PlacedShard, "closedVersion" | "horizons" | "abandoned">[];
+  ): readonly Pick<PlacedShard, "closedVersion" | "horizons" | "abandoned" | "siteName">[];
   versionNow(): number;
   /** The shards that follow an archive. */
   readonly following: { readonly size: number };
@@ -91,6 +91,10 @@ export class PlacedHolds implements ReplicaView {
 
   get abandoned(): AbandonedSpan | undefined {
     return this.#config.shardsOf({}).find(({ abandoned }) => abandoned !== undefined)?.abandoned;
+  }
+
+  get siteName(): string | undefined {
+    return this.#config.shardsOf({}).find(({ siteName }) => siteName !== undefined)?.siteName;
   }
 
   get holders(): readonly TreeHolder[] {

@@ -155,6 +155,10 @@ export class PlacedShard implements KnownGroup {
     return hasLinks(this.horizons.catalog) || this.#told?.report.hasLinks === true;
   }
 
+  get siteName(): string | undefined {
+    return this.#local?.replica.siteName ?? this.#told?.report.siteName;
+  }
+
   get abandoned(): AbandonedSpan | undefined {
     this.noteAbandoned(this.#local?.replica.abandoned);
     return this.#abandoned;

@@ -145,6 +145,10 @@ export class LocalDatabase implements Database, ShardReader {
     return this.#config.serving.retryScope;
   }
 
+  get siteName(): string | undefined {
+    return (this.#config.mark?.version ?? 0) >= 20 ? this.#replica.siteName : undefined;
+  }
+
   get isRestoreUnknown(): boolean {
     return this.#config.serving.isRestoreUnknown;
   }

@@ -53,6 +53,7 @@ import {
 import { ShardError } from "../model/errors.ts";
 import { type AppliedEntry, Applier, type ApplyCounts } from "../commands/apply.ts";
 import { withoutSpentSettings } from "../model/catalog_journal.ts";
+import { linksOf } from "../conflicts/settings.ts";
 import type { AbandonedSpan } from "../model/abandoned_span.ts";
 import type { AppliedChange } from "../commands/commit.ts";
 import type { AppliedResult } from "../model/command_result.ts";
@@ -254,6 +255,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   /** The versions that a restore has discarded, if there was one. */
   get abandoned(): AbandonedSpan | undefined {
     return this.#abandoned;
+  }
+
+  get siteName(): string | undefined {
+    return linksOf(this.catalog)?.name || undefined;
   }
 
   /** The progress of archive replay. Defined on a standby, and on an empty shard, which may become part of one. */

@@ -27,6 +27,8 @@ export interface ReplicaView {
   readonly horizons: Horizons;
   /** The versions that a restore has given up, if there was one. */
   readonly abandoned: AbandonedSpan | undefined;
+  /** The name of the cluster in its links, if it has ever had one. */
+  readonly siteName?: string;
   /** True while the cluster follows an archive. The closed version is then the last one that is whole. */
   readonly isFollowing: boolean;
   /** True if the data here is that of a standby, or so new that the cluster may have become one since. */

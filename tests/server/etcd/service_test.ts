@@ -408,6 +408,18 @@ Deno.test("etcd: a link carries values without their counters, and refuses lease
     await east.etcd.put("l/a", "3");
   }
   deepEqual(await east.etcd.counters("l/a"), [created, 4]);
+  const txn = (key: string, result: string, version: number) => ({
+    compare: [{ key, target: "VERSION", result, version }],
+    success: [{ request_put: { key: "won" } }],
+  });
+  for (
+    const swap of [txn("l/a", "EQUAL", 1), { success: [{ request_txn: txn("l/a", "LESS", 2) }] }]
+  ) {
+    match((await west.etcd.call("kv/txn", swap)).message, /compare mod_revision/);
+  }
+  for (const test of [txn("l/a", "GREATER", 0), txn("l/new", "LESS", 1), txn("won", "EQUAL", 2)]) {
+    equal((await west.etcd.call("kv/txn", test)).succeeded, true);
+  }
   const { ID } = await east.etcd.call("lease/grant", { TTL: 60 });
   match((await east.etcd.call("kv/put", { key: "l/b", lease: ID })).message, /do not cross links/);
 });
