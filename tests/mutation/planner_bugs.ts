@@ -90,6 +90,13 @@ export const plannerBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/shard/query/path_cursor_test.ts"],
   },
   {
+    name: "a tie scan repeats the matches that the index has given",
+    file: "sharding/shard/query/run.ts",
+    find: "take(result, progress.tieScan !== noTieScan);",
+    replace: "take(result, false);",
+    tests: ["tests/sharding/shard/query/ties_test.ts"],
+  },
+  {
     name: "a query answers from an index that was dropped",
     file: "sharding/shard/query/run.ts",
     find: "if (mustRestart) return",

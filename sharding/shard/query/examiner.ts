@@ -58,6 +58,7 @@ import {
   rankOf,
 } from "./ranking.ts";
 import { selector } from "./selection.ts";
+import { fewTiesCount, groupOf, lacksOnlyKeyOrder } from "./ties.ts";
 import { combinationCount, groupCountMax, type TotalsInput, TotalsTable } from "./totals.ts";
 import type { TotalsFailure } from "../api/totals_state.ts";
 import { scannedInputOf, totalsInputOf } from "./totals_input.ts";
@@ -104,6 +105,14 @@ type ValueStore = Pick<ReadStore, "get" | "locate" | "locateCached">;
 interface Examined extends Document {
   readonly distinct?: Set<FieldValue>;
   readonly selected?: string;
+}
+
+/** How a step treats a group of ties (`ties.ts`). */
+export interface TieOptions {
+  /** For a tie scan: only values that rank so are matches. */
+  readonly values?: readonly FieldValue[];
+  /** The prefix of a group that is read through the index, however large it is. */
+  readonly walkedGroup?: string;
 }
 
 /** Examines the entries of a step, one by one. */
@@ -157,13 +166,20 @@ export class Examiner {
   #slabEnd = 0;
   /** The step ends behind the entries that begin so: they tie with its last match, as far as the path tells. */
   #lastTies: string | undefined;
+  readonly #ties: TieOptions;
+  /** Set if an entry tells its rank, but the path does not have the keys of ties in order. */
+  readonly #lacksKeyOrder: boolean;
+  /** The entries that were read only because they tie with others. */
+  #extraTieCount = 0;
 
-  constructor(step: QueryStep, path: Path, store: ValueStore) {
+  constructor(step: QueryStep, path: Path, store: ValueStore, ties: TieOptions = {}) {
     const { query, isReverse, limit, share = limit } = step;
     const { where, order, select, group, totals } = query;
     this.#step = step;
     this.#path = path;
     this.#store = store;
+    this.#ties = ties;
+    this.#lacksKeyOrder = limit > 0 && lacksOnlyKeyOrder(path, query);
     const keys = treeRange(step.range);
     this.#keys = staysIn(path, keys) ? undefined : keys;
     this.#filter = new Filter(where);
@@ -266,7 +282,25 @@ export class Examiner {
   #fetchedKeyOf(entryKey: string): string | undefined {
     const treeKey = keyOfOwner(entryKey);
     const isTaken = !this.#filter.needsKey || this.#filter.takesKey(userKeyOf(treeKey));
-    return isTaken && this.#isInRange(treeKey) ? treeKey : undefined;
+    return isTaken && this.#isInRange(treeKey) && !this.#isOffPage(entryKey) ? treeKey : undefined;
+  }
+
+  /** Tells whether an index entry shows that its key is before or after the page, so that its value is not needed. */
+  #isOffPage(entryKey: string): boolean {
+    const { after } = this.#step;
+    if (!this.#lacksKeyOrder || isOdd(this.#path, entryKey)) return false;
+    if (after === undefined && this.#ranking.bar === undefined) return false;
+    const rank = { key: indexedKeyOf(entryKey), values: givenValues(this.#path, entryKey) };
+    return !this.#ranking.takes(rank) ||
+      (after !== undefined && compareRanks(this.#ordering, after, rank) >= 0);
+  }
+
+  /** Ends the step in a large group of ties, so that the next one can choose a tie scan. */
+  #countExtraTie(entryKey: string): void {
+    const { tieScan, limit, share = limit } = this.#step;
+    const { walkedGroup } = this.#ties;
+    if (tieScan === undefined || (walkedGroup && entryKey.startsWith(walkedGroup))) return;
+    if (++this.#extraTieCount >= share + fewTiesCount) this.#isFull = true;
   }
 
   #isInRange(treeKey: string): boolean {
@@ -327,9 +361,9 @@ export class Examiner {
   }
 
   #endWithTies(entryKey: string): void {
-    const { head, orderedCount } = this.#path;
-    if (isInOrder(this.#path)) this.#isFull = true;
-    else this.#lastTies = head + partsOf(entryKey, head).slice(0, orderedCount).join("");
+    const path = this.#path;
+    if (isInOrder(path)) this.#isFull = true;
+    else this.#lastTies = groupOf(path, partsOf(entryKey, path.head));
   }
 
   /** Examines the key of an entry of an index. Returns true for a match. */
@@ -339,6 +373,12 @@ export class Examiner {
     // Other keys may be of shards that have not closed the version.
     if (this.#keys !== undefined && !this.#isInRange(treeKeyOf(key))) return false;
     if (!this.#filter.takesKey(key)) return false;
+    if (this.#lacksKeyOrder && !isOdd(path, entry.key)) {
+      const { limit, share = limit } = this.#step;
+      const isOffPage = entry.value === undefined && this.#isOffPage(entry.key);
+      if (isOffPage || this.#matchedCount >= share) this.#countExtraTie(entry.key);
+      if (isOffPage) return false;
+    }
     const hasSeveral = (entry.source[entry.valueStart] & severalFlag) !== 0;
     const mayRepeat = path.mayRepeat && hasSeveral;
     if (this.#isCovered && !mayRepeat && !isOdd(path, entry.key)) {
@@ -490,6 +530,8 @@ export class Examiner {
     const { limit, after } = this.#step;
     const { key } = rank;
     if (after !== undefined && compareRanks(this.#ordering, rank, after) <= 0) return false;
+    const { values } = this.#ties;
+    if (values && compareRanks(this.#ordering, rank, { key, values }) !== 0) return false;
     this.#count(key, document);
     if (limit > 0 && this.#ranking.takes(rank)) {
       this.#ranking.add({ key, values: rank.values, entry: this.#entry(value, key, document) });

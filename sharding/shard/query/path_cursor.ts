@@ -7,12 +7,13 @@
  *
  * @module
  */
-import { oddValues, partsOf } from "../indexes/entries.ts";
+import { encodeFieldValue, oddValues, partsOf } from "../indexes/entries.ts";
 import type { TreeRange } from "../model/key_codec.ts";
 import { type CursorEntry, entriesOf } from "../model/cursor_entries.ts";
 import type { ReadStore, StoreCursor, StoreRange } from "../model/replica_store.ts";
 import { overlap } from "./key_spans.ts";
 import { behindValue, compareParts, noValue, type Path, tailOfKeys } from "./path.ts";
+import type { Rank } from "./ranking.ts";
 
 /** An entry of a tree. */
 export type WalkedEntry = CursorEntry;
@@ -45,6 +46,33 @@ export function oddSpanOf({ head }: Path, keySpans: readonly TreeRange[]): TreeR
 /** Returns false if a path surely has no odd keys, as most have not. */
 export function mayHaveOdd({ index, head }: Path, store: Pick<ReadStore, "isVacant">): boolean {
   return index !== undefined && store.isVacant?.(head + oddValues) !== true;
+}
+
+/**
+ * Returns the place at which a step goes on: behind the step before it, or behind the page before it.
+ *
+ * @param keySpans Those in which to look for odd keys.
+ */
+export function startOf(
+  path: Path,
+  keySpans: readonly TreeRange[],
+  { last, after }: { readonly last: string | undefined; readonly after: Rank | undefined },
+): { readonly odd: TreeRange | undefined; readonly from: readonly string[] } {
+  const { index, head, given, constants, orderedCount } = path;
+  if (index === undefined) return { odd: undefined, from: [] };
+  if (last !== undefined && last[head.length] !== oddValues) {
+    return { odd: undefined, from: partsOf(last, head) };
+  }
+  const whole = oddSpanOf(path, keySpans);
+  const odd = whole && last !== undefined ? { start: `${last}\0`, end: whole.end } : whole;
+  if (after === undefined) return { odd, from: [] };
+  const parts = [...constants.map((value) => value ?? ""), `\0${after.key}`];
+  for (const [orderPlace, place] of given.entries()) {
+    parts[place] = encodeFieldValue(after.values[orderPlace]);
+    // An odd key may have an array there, and so any rank.
+    if ((constants[place] ?? parts[place]) !== parts[place]) return { odd, from: [] };
+  }
+  return { odd, from: parts.slice(0, orderedCount) };
 }
 
 /** The entries of a path. It begins with a pause. */

@@ -4,7 +4,7 @@
  * An entry that is only walked costs 1, and one whose value is fetched 3. The entries of each path are counted in the
  * tree as it is now. That decides, unless a path has the order of the results and so ends with the page. The length
  * of such a walk depends on the place of the first matches in it. The sample shows that, also where fields go
- * together.
+ * together. If the path does not order ties, the group in which the page ends is counted too (`ties.ts`).
  *
  * Planning stays cheaper than the query. A path that surely costs little is taken at once, and a part of the sample
  * is tried before the whole.
@@ -13,7 +13,8 @@
  *
  * @module
  */
-import { type Catalog, endOfPrefix, mapReads, sumOfSizes } from "../../../storage/mod.ts";
+import { type Catalog, endOfPrefix } from "../../../storage/mod.ts";
+import { partsOf } from "../indexes/entries.ts";
 import { isWholeAt } from "../model/declarations.ts";
 import {
   type KeyRange,
@@ -28,7 +29,9 @@ import { Filter } from "../documents/filter.ts";
 import type { FieldCondition } from "../documents/language.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
 import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
-import { mayHaveOdd, oddSpanOf } from "./path_cursor.ts";
+import { mayHaveOdd, oddSpanOf, PathCursor, startOf } from "./path_cursor.ts";
+import { countOf, evenly } from "./span_counts.ts";
+import { groupOf, lacksOnlyKeyOrder, tieCountOf, tieScanLength } from "./ties.ts";
 import { compareRanks, type Rank, rankOf } from "./ranking.ts";
 import type { Estimate, Plan, PlanWishes } from "../api/query_plan.ts";
 
@@ -42,7 +45,7 @@ export interface PlanRequest extends PathQuery, PlanWishes {
 
 /** The data as the planner sees it. */
 export interface PlanSource {
-  readonly store: Pick<ReadStore, "sizeOf" | "isVacant">;
+  readonly store: Pick<ReadStore, "sizeOf" | "isVacant" | "cursor">;
   readonly catalog: Catalog;
   samplesOf(range: KeyRange): readonly Sample[] | undefined;
 }
@@ -54,6 +57,10 @@ interface Counted {
   readonly oddCount: number;
   /** The share of its entries that are of the spans of keys. */
   readonly keyShare: number;
+  /** The entries of the group in which the page ends, if the path does not order ties; else 0. */
+  readonly tieCount: number;
+  /** Set if its walk can end with the page. */
+  readonly isOrdered: boolean;
 }
 
 const fetchCost = 2;
@@ -71,6 +78,8 @@ const countedSpanCountMax = 64;
 const gapCount = 4;
 /** The share of the other entries that is expected before the first match, if no sample shows one. */
 const blindShare = 0.25;
+/** The entries and pauses of a path that are read to find the group in which a page ends. */
+const peekedCountMax = 128;
 
 /** Plans a query. @throws {StorageError} */
 export function planOf(request: PlanRequest, source: PlanSource): Plan & { readonly path: Path } {
@@ -173,7 +182,7 @@ class Costing {
     const { keySpans, wantedCount } = this.#request;
     const all = this.#paths.map((path) => this.#counted(path));
     const isOpen = wantedCount > 0 &&
-      all.some(({ path }) => path.orderedCount > 0 && !this.#isAllMet(path)) &&
+      all.some(({ path, isOrdered }) => isOrdered && !this.#isAllMet(path)) &&
       all.every((one) => this.#estimate(one, one.count).cost > plainCostMax);
     const samples = isOpen ? samplesOver(this.#source, keySpans) : [];
     const sampledCount = samples.reduce((sum, { entries }) => sum + entries.length, 0);
@@ -201,8 +210,8 @@ class Costing {
     const first = ranksOf(matches).filter(isAhead).sort(compare);
     /** The wanted matches, in matches of the sample. */
     const wanted = wantedCount * matches.length / matchCount;
-    const walkedCount = ({ path, count, keyShare }: Counted): number => {
-      if (wantedCount === 0 || path.orderedCount === 0 || matchCount <= wantedCount) return count;
+    const walkedCount = ({ path, count, keyShare, isOrdered }: Counted): number => {
+      if (wantedCount === 0 || !isOrdered || matchCount <= wantedCount) return count;
       const evenCount = count * wantedCount / matchCount;
       if (this.#isAllMet(path)) return wantedCount;
       if (matches.length === 0) {
@@ -227,17 +236,59 @@ class Costing {
       .sort((left, right) => excess(left) - excess(right) || left.cost - right.cost);
   }
 
-  #estimate({ path, oddCount, keyShare }: Counted, walkedCount: number): Estimate {
-    const { index, orderedCount } = path;
+  #estimate(counted: Counted, walkedCount: number): Estimate {
+    const { path, count, oddCount, keyShare, tieCount, isOrdered } = counted;
+    const { index } = path;
+    const extraCount = this.#tieScanLength(path, { tieCount, walkedCount }) ??
+      Math.max(0, Math.min(tieCount - 1, count - walkedCount));
+    // Further sort fields are only in the values.
+    const tieCost = lacksOnlyKeyOrder(path, this.#request.query) ? 1 : 1 + fetchCost * keyShare;
     const isFetching = index !== undefined && !isCovered(path, this.#request);
     const entryCost = hasGroupValues(path, this.#request) ? groupedEntryCost : 1;
     const fetchedCount = oddCount + (isFetching ? walkedCount * keyShare : 0);
     return {
       index,
-      isSorting: this.#request.wantedCount > 0 && orderedCount === 0,
-      examinedCount: Math.round(walkedCount + oddCount),
-      cost: Math.round(entryCost * walkedCount + oddCount + fetchCost * fetchedCount),
+      isSorting: this.#request.wantedCount > 0 && !isOrdered,
+      examinedCount: Math.round(walkedCount + oddCount + extraCount),
+      cost: Math.round(
+        entryCost * walkedCount + oddCount + fetchCost * fetchedCount + tieCost * extraCount,
+      ),
     };
+  }
+
+  #tieScanLength(
+    path: Path,
+    { tieCount, walkedCount }: { readonly tieCount: number; readonly walkedCount: number },
+  ): number | undefined {
+    const { query, keySpans } = this.#request;
+    if (!lacksOnlyKeyOrder(path, query)) return undefined;
+    const keyCount = () => this.#countOf(this.#paths[0], keySpans);
+    return tieScanLength(walkedCount, { tieCount, keyCount });
+  }
+
+  /** Counts the group of the entry at which the page would end if all entries matched. */
+  #tieCount(path: Path, count: number): number {
+    const { query, at: version, after, wantedCount } = this.#request;
+    if (wantedCount === 0 || isInOrder(path)) return 0;
+    if (path.orderedCount === 0) return lacksOnlyKeyOrder(path, query) ? count : 0;
+    const { store } = this.#source;
+    const { from } = startOf(path, [], { last: undefined, after });
+    const cursor = new PathCursor(
+      { store, path, version, pauseAfterCount: peekedCountMax, odd: undefined, from },
+    );
+    let last: string | undefined;
+    try {
+      for (let left = Math.min(wantedCount, peekedCountMax); left > 0; left--) {
+        cursor.next();
+        if (cursor.isValid) last = cursor.key;
+        else if (!cursor.isPaused) break;
+      }
+    } finally {
+      cursor.close();
+    }
+    return last === undefined
+      ? 0
+      : tieCountOf(path, groupOf(path, partsOf(last, path.head)), store);
   }
 
   /** Tells whether every entry of a path is a match. */
@@ -255,7 +306,11 @@ class Costing {
       ? 1
       : (1 + this.#countOf(this.#paths[0], keySpans)) /
         (1 + this.#countOf(prefix, [{ start: prefix, end: endOfPrefix(prefix) }]));
-    return { path, count, oddCount: this.#oddCount(path), keyShare: Math.min(1, keyShare) };
+    const tieCount = this.#tieCount(path, count);
+    const isOrdered = path.orderedCount > 0 ||
+      this.#tieScanLength(path, { tieCount, walkedCount: this.#request.wantedCount }) !== undefined;
+    const oddCount = this.#oddCount(path);
+    return { path, count, oddCount, keyShare: Math.min(1, keyShare), tieCount, isOrdered };
   }
 
   #oddCount(path: Path): number {
@@ -268,9 +323,7 @@ class Costing {
   #countOf(name: Path | string, spans: readonly TreeRange[]): number {
     let count = this.#counts.get(name);
     if (count !== undefined) return count;
-    const some = evenly(spans, Math.ceil(countedSpanCountMax / this.#paths.length));
-    count = sumOfSizes(mapReads(some, (span) => this.#source.store.sizeOf(span))).count;
-    count *= spans.length / Math.max(1, some.length);
+    count = countOf(spans, this.#source.store, Math.ceil(countedSpanCountMax / this.#paths.length));
     this.#counts.set(name, count);
     return count;
   }
@@ -329,11 +382,4 @@ function thinned(samples: readonly Sample[], countMax: number): readonly Sampled
   return samples.flatMap(({ entries, weight }) =>
     evenly(entries, Math.round(entries.length * weight / heaviest))
   );
-}
-
-function evenly<Item>(items: readonly Item[], count: number): readonly Item[] {
-  if (items.length <= count) return items;
-  const some: Item[] = [];
-  for (let at = 0.5; at < count; at++) some.push(items[Math.floor(at * items.length / count)]);
-  return some;
 }

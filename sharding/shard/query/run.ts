@@ -21,6 +21,7 @@ import { commonRange, type KeyRange } from "../model/key_codec.ts";
 import { compareValues, type FieldValue } from "../documents/fields.ts";
 import { type Frontier, hasPassed, itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
 import type { QueryStep, ShardPosition, StepResult } from "./step_messages.ts";
+import type { TieScan } from "./ties.ts";
 import { groupCountMax, TotalsTable } from "./totals.ts";
 import type { Plan } from "../api/query_plan.ts";
 
@@ -45,7 +46,12 @@ interface Progress {
   /** Replaces `last` if the lane goes shard by shard. */
   position?: ShardPosition;
   frontier?: Frontier;
+  tieScan: TieScan;
+  /** Replaces the query's `after` once a tie scan has come further. */
+  after?: Rank;
 }
+
+const noTieScan: TieScan = { group: "", leftCount: 0 };
 
 const stepCountMax = 4_096;
 /** Bytes that the steps of one round examine together. */
@@ -68,17 +74,23 @@ export async function runQuery(
   const totals = query.totals && new TotalsTable(query.totals);
   let groupsSizeBytes = 0;
   let examinedCount = 0;
+  let tieScannedCount = 0;
   let examinedBytes = 0;
   let matchedCount = 0;
   let invalidCount = 0;
   const isBefore = (left: string, right: string) => isReverse ? left > right : left < right;
   const hasTooManyGroups = () => groups.size > groupCountMax || groupsSizeBytes > sizeBytesMax;
-  const take = (result: StepResult) => {
+  // A tie scan may be in vain, so it has an allowance of its own, and never causes a refusal.
+  const chargedCount = () => examinedCount - Math.min(tieScannedCount, examinedCountMax);
+  const take = (result: StepResult, mayRepeat: boolean) => {
+    const known = mayRepeat ? new Set(ranking.kept.map(({ key }) => key)) : undefined;
+    const found = known ? result.found.filter(({ key }) => !known.has(key)) : result.found;
+    if (result.tieScan !== undefined) tieScannedCount += result.examinedCount;
     examinedCount += result.examinedCount;
     examinedBytes += result.examinedBytes;
-    matchedCount += result.matchedCount;
+    matchedCount += result.matchedCount - (result.found.length - found.length);
     invalidCount += result.invalidCount;
-    const taken = result.found.filter((ranked) => ranking.takes(ranked));
+    const taken = found.filter((ranked) => ranking.takes(ranked));
     const isSorted = ranking.kept.length === 0;
     ranking.kept.push(...taken);
     if (taken.length > 0) ranking.trim(isSorted);
@@ -107,24 +119,25 @@ export async function runQuery(
   const { index, isExplained } = options;
   const wishes = { index, isExplained, examinedCountMax: examinedCountMax / all.length };
   for (let roundCount = 0; open.size > 0; roundCount++) {
-    if (examinedCount > examinedCountMax || hasTooManyGroups() || totals?.failure) break;
+    if (chargedCount() > examinedCountMax || hasTooManyGroups() || totals?.failure) break;
     if (roundCount > 0) await clock.yield();
     // One more than a page tells that there is another one.
     const share = all.length === 1
       ? limit + 1 - sureOnes().length
       : Math.min(limit + 1, Math.ceil(limit / open.size) + spareCount);
-    const leftCount = examinedCountMax + 1 - examinedCount;
+    const leftCount = examinedCountMax + 1 - chargedCount();
     const countMax = Math.min(stepCountMax, Math.ceil(leftCount / open.size));
     const examinedSizeBytesMax = Math.ceil(Math.min(roundSizeBytesMax, sizeBytesMax) / open.size);
     let mustRestart = false;
     await Promise.all([...open].map(async ([progress, lane]) => {
-      const { range, within, plan, last, position } = progress;
+      const { range, within, plan, last, position, tieScan } = progress;
       const index = plan?.index;
       // Spreading objects here would cost as much as reading ten entries.
       const result = await lane({
         query,
         at,
-        after,
+        after: progress.after ?? after,
+        tieScan,
         isReverse,
         isKeysOnly,
         share,
@@ -142,7 +155,9 @@ export async function runQuery(
           : undefined,
       });
       mustRestart ||= result.isIndexLost === true || result.isShardLost === true;
-      take(result);
+      progress.tieScan = result.tieScan ?? tieScan;
+      progress.after = result.after ?? progress.after;
+      take(result, progress.tieScan !== noTieScan);
       progress.plan ??= result.plan;
       progress.position = result.position;
       progress.last = result.position === undefined ? result.reached : undefined;
@@ -171,7 +186,7 @@ export async function runQuery(
   const hasOrderedWalk = isByKey || all.some(([{ frontier }]) => frontier !== undefined);
   const isFull = limit > 0 && hasOrderedWalk && hasMore &&
     (open.size === 0 || entries.length === limit);
-  const isStopped = examinedCount > examinedCountMax && !isFull;
+  const isStopped = chargedCount() > examinedCountMax && !isFull;
   return {
     entries,
     hasMore,
@@ -200,6 +215,8 @@ function newProgress({ range, within }: Pick<Progress, "range" | "within">): Pro
     last: undefined,
     position: undefined,
     frontier: undefined,
+    tieScan: noTieScan,
+    after: undefined,
   };
 }
 

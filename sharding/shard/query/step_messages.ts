@@ -10,6 +10,7 @@ import type { Query } from "../documents/language.ts";
 import type { Frontier, Rank, Ranked } from "./ranking.ts";
 import type { TotalsState } from "../api/totals_state.ts";
 import type { Plan, PlanWishes } from "../api/query_plan.ts";
+import type { TieScan } from "./ties.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 
 /** Where a walk of the local shards, one after the other, continues. It is never sent to another node. */
@@ -40,6 +41,8 @@ export interface QueryStep {
     readonly last?: string;
     readonly position?: ShardPosition;
   };
+  /** The lane's last tie scan. Without it the step begins none, because its sender could not continue one. */
+  readonly tieScan?: TieScan;
   /** Only entries behind this place match. */
   readonly after: Rank | undefined;
   /** The step ends once it has examined so many entries, or so many bytes. */
@@ -60,6 +63,10 @@ export interface StepResult {
   readonly reached: string | undefined;
   /** Of a walk through an index in the order of the results. */
   readonly frontier?: Frontier;
+  /** Set if the step was part of a tie scan. Its matches, and those of later steps, may repeat earlier ones. */
+  readonly tieScan?: TieScan;
+  /** The place up to which that scan has come. Later steps must have it as their `after`. */
+  readonly after?: Rank;
   /** Set if the step went shard by shard. The next one continues here, instead of after `reached`. */
   readonly position?: ShardPosition;
   /** Set if a split or a merge has replaced the shard that was being read, so the query must restart. */

@@ -22,7 +22,10 @@ function planned(text: string, others: Others = {}, hasSample = true) {
   const plan = planOf(
     { ...askedOf(text, range), at: 1, wantedCount: 11, after: undefined, ...others },
     {
-      store: { sizeOf: (span) => (asks.sizes++, tree.sizeOf(span)) },
+      store: {
+        sizeOf: (span) => (asks.sizes++, tree.sizeOf(span)),
+        cursor: (span) => tree.cursor(span),
+      },
       catalog: { ...emptyCatalog, indexes },
       samplesOf() {
         asks.samples++;
