@@ -11,18 +11,11 @@ import { expecting, optional } from "./arguments/rules.ts";
 import { immediate, optionsOf } from "./arguments/signatures.ts";
 import { AnkyloError, refusal } from "./core/errors.ts";
 import { renewalLabelOf } from "./locks/lock_fence.ts";
-import {
-  apply,
-  type Change,
-  type Commit,
-  CommitLog,
-  type Stored,
-  versionAt,
-  versionOf,
-} from "./in_memory/memory_log.ts";
+import { type Commit, CommitLog, versionAt, versionOf } from "./in_memory/memory_log.ts";
 import { MemoryLeases } from "./in_memory/memory_leases.ts";
 import { MemoryQueues } from "./in_memory/memory_queues.ts";
 import { revertedLifetime } from "./in_memory/memory_reverts.ts";
+import type { Change, MemoryState, Span, Stored } from "./in_memory/memory_state.ts";
 import { MemoryWarnings } from "./in_memory/memory_warnings.ts";
 import {
   checkAppended,
@@ -34,7 +27,7 @@ import { JsonCodec } from "./core/numbers.ts";
 import type { KeyMutation, Mutation, Preconditions } from "./types/operation_types.ts";
 import { mutated, operations } from "./keys/operations.ts";
 import { sleep } from "./core/time.ts";
-import { inOrder, isIn } from "./core/wire.ts";
+import { isIn } from "./core/wire.ts";
 
 /** Options of {@linkcode memory}. */
 export interface MemoryOptions {
@@ -95,7 +88,6 @@ const historyPath = "/v1/history/";
 /** A database in memory. Nothing in it waits, so that each request sees one state. */
 class MemoryStore {
   readonly #json = new JsonCodec({ bigint: true });
-  readonly #values = new Map<string, Stored>();
   readonly #log = new CommitLog();
   readonly #watches = new Set<(commit: Commit) => void>();
   /** Answers to writes, by their `Idempotency-Key`. */
@@ -103,15 +95,19 @@ class MemoryStore {
   /** Rests of lists, by cursor. */
   readonly #rests = new Map<
     string,
-    { readonly entries: readonly Fields[]; readonly versionstamp: string; readonly asked: string }
+    {
+      readonly state: MemoryState;
+      readonly span: Span;
+      readonly versionstamp: string;
+      readonly asked: string;
+    }
   >();
   readonly #leases = new MemoryLeases({
-    values: this.#values,
     remove: (keys) => this.#commit(() => keys.map((key) => [key, "delete"])),
     refusal,
   });
   readonly queues: MemoryQueues = new MemoryQueues({
-    values: this.#values,
+    get: (key) => this.#values.get(key),
     commit: (make) => this.#commit(make),
     delete: (key) => this.#operate({ op: "delete", key }),
   });
@@ -154,6 +150,10 @@ class MemoryStore {
     }
   }
 
+  get #values(): MemoryState["values"] {
+    return this.#log.state.values;
+  }
+
   /** Version of the last commit. */
   get #version(): string {
     return versionOf(this.#lastMicros);
@@ -167,11 +167,15 @@ class MemoryStore {
         if ((query.all === "true") === !!(query.prefix || query.start || query.end)) {
           throw refusal(400, "invalid_request", "Cannot delete: pass a range, or all=true alone");
         }
-        const all = keysIn(this.#values, query);
-        const keys = all.slice(0, Number(query.limit ?? Infinity));
-        const versionstamp = this.#commit(() => keys.map((key) => [key, "delete"]));
-        const more = query.limit === undefined ? undefined : all.length > keys.length;
-        return { deleted: keys.length, more, versionstamp };
+        const { state } = this.#log;
+        const [start, end] = state.spanOf(query);
+        const entries = state.entriesIn([
+          start,
+          Math.min(end, start + Number(query.limit ?? Infinity)),
+        ]);
+        const versionstamp = this.#commit(() => entries.map(({ key }) => [key, "delete"]));
+        const more = query.limit === undefined ? undefined : end - start > entries.length;
+        return { deleted: entries.length, more, versionstamp };
       }
       case "GET /v1/conflicts":
         return { conflicts: [], cursor: null };
@@ -208,18 +212,21 @@ class MemoryStore {
       const detail = "Cannot read cursor: it belongs to a different query";
       throw refusal(400, "invalid_request", detail, { parameter: "cursor" });
     }
-    const values = at === undefined ? this.#values : this.#log.valuesAt(at);
-    const keys = keysIn(values, query);
-    if (query.delimiter !== undefined) return { ...foldersOf(keys, query), versionstamp };
-    if (query.count_only !== undefined) return { count: keys.length, versionstamp };
-    if (query.reverse === "true") keys.reverse();
-    const entries = rest?.entries ?? keys.map((key) => ({ key, ...values.get(key) }));
-    const limit = Number(query.limit ?? 100);
-    const cursor = entries.length > limit ? crypto.randomUUID() : null;
+    const state = rest?.state ?? (at === undefined ? this.#log.state : this.#log.stateAt(at));
+    if (query.delimiter !== undefined) return { ...foldersOf(state, query), versionstamp };
+    const [first, last] = rest?.span ?? state.spanOf(query);
+    if (query.count_only !== undefined) return { count: last - first, versionstamp };
+    const count = Math.min(Number(query.limit ?? 100), last - first);
+    const isReverse = query.reverse === "true";
+    const cursor = count < last - first ? crypto.randomUUID() : null;
     if (cursor !== null) {
-      remember(this.#rests, cursor, { entries: entries.slice(limit), versionstamp, asked });
+      const span: Span = isReverse ? [first, last - count] : [first + count, last];
+      remember(this.#rests, cursor, { state, span, versionstamp, asked });
     }
-    return { entries: entries.slice(0, limit), cursor, versionstamp };
+    const entries = isReverse
+      ? state.entriesIn([last - count, last]).reverse()
+      : state.entriesIn([first, first + count]);
+    return { entries, cursor, versionstamp };
   }
 
   /** Lists the versions of a key or, with a body, reverts it. */
@@ -229,10 +236,11 @@ class MemoryStore {
   ): Fields {
     const missing = () => refusal(404, "key_not_found", "The key has no such version", { key });
     if (body === "") {
-      const all = this.#log.historyOf(key)
-        .filter(({ versionstamp }) => !query.cursor || versionstamp < String(query.cursor));
+      const limit = Number(query.limit ?? 100);
+      const cursor = query.cursor as string | undefined;
+      const all = this.#log.historyOf(key, { cursor, limit: limit + 1 });
       if (all.length === 0) throw missing();
-      const versions = all.slice(0, Number(query.limit ?? 100))
+      const versions = all.slice(0, limit)
         .map((one) =>
           query.values === "false" ? { ...one, value: undefined, valueBase64: undefined } : one
         );
@@ -243,7 +251,7 @@ class MemoryStore {
       };
     }
     const { revertTo, ...options } = JSON.parse(body);
-    const earlier = this.#log.valuesAt(versionAt(revertTo)).get(key);
+    const earlier = this.#log.stateAt(versionAt(revertTo)).values.get(key);
     if (earlier === undefined) throw missing();
     const lifetime = revertedLifetime({ key, earlier, current: this.#values.get(key) }, options);
     const ifMatch = headers.get("if-match")?.replaceAll('"', "");
@@ -384,15 +392,15 @@ class MemoryStore {
     try {
       // Where there was no value, nothing goes.
       changes = make(version).filter(([key, after]) =>
-        typeof after !== "string" || this.#values.has(key)
+        typeof after !== "string" || this.#values.get(key)
       ).map(([key, after]) => [key, after, this.#values.get(key)]);
     } catch (error) {
       this.#lastMicros = lastMicros;
       throw error;
     }
-    apply(this.#values, changes);
-    this.queues.noteCommit(changes);
     this.#log.add({ version, changes, label });
+    this.#leases.noteCommit(changes);
+    this.queues.noteCommit(changes);
     for (const tell of this.#watches) tell({ version, changes });
     this.#plan();
     return version;
@@ -401,21 +409,17 @@ class MemoryStore {
   /** Removes what has expired. */
   #expire(): void {
     this.#leases.expire();
-    const keys = [...this.#values].filter(([, { expiresAt }]) =>
-      expiresAt !== null && Date.parse(expiresAt) <= Date.now()
-    ).map(([key]) => key);
-    if (keys.length > 0) this.#commit(() => keys.map((key) => [key, "expire"]));
+    const expiries = this.#log.state.expiriesBy(Date.now());
+    if (expiries.length > 0) this.#commit(() => expiries);
   }
 
   /** Watches hear of a value that expires at once; others need no timer. */
   #plan(): void {
     clearTimeout(this.#timer);
     if (this.#watches.size === 0) return;
-    const ends = [...this.#values.values()].flatMap(({ expiresAt }) =>
-      expiresAt === null ? [] : [Date.parse(expiresAt)]
-    ).concat(this.#leases.ends);
-    if (ends.length === 0) return;
-    const delayMs = Math.max(1, Math.min(...ends) - Date.now());
+    const nextMs = Math.min(this.#log.state.nextExpiryMs, this.#leases.nextExpiryMs);
+    if (nextMs === Infinity) return;
+    const delayMs = Math.max(1, nextMs - Date.now());
     this.#timer = setTimeout(() => {
       this.#expire();
       this.#plan();
@@ -426,7 +430,7 @@ class MemoryStore {
     const from = query.from ?? query.at;
     const missed = from === undefined ? [] : this.#log.since(versionAt(from));
     const at = query.at === undefined ? undefined : versionAt(query.at);
-    const state = at === undefined ? this.#values : this.#log.valuesAt(at);
+    const state = at === undefined ? this.#log.state : this.#log.stateAt(at);
     const encoder = new TextEncoder();
     let stop = () => {};
     const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
@@ -458,7 +462,7 @@ class MemoryStore {
         this.#plan();
       };
       if (query.initial !== undefined) {
-        for (const key of keysIn(state, query)) send("set", { key, ...state.get(key) });
+        for (const entry of state.entriesIn(state.spanOf(query))) send("set", entry);
         if (at !== undefined) send("progress", { versionstamp: at }, at);
       }
       missed.forEach(tell);
@@ -471,25 +475,23 @@ class MemoryStore {
   }
 }
 
-function keysIn(values: ReadonlyMap<string, Stored>, query: Fields): string[] {
-  return [...values.keys()].filter((key) => isWanted(key, query)).sort(inOrder);
-}
-
 function isWanted(key: string, query: Fields): boolean {
   return query.key === undefined ? isIn(key, query) : key === query.key;
 }
 
 /** Answers a list with a delimiter, in one page. */
-function foldersOf(keys: readonly string[], { prefix = "", delimiter }: Fields): Fields {
-  const folderOf = (key: string) => {
+function foldersOf(state: MemoryState, query: Fields): Fields {
+  const { prefix = "", delimiter } = query;
+  const [folders, entries]: Fields[][] = [[], []];
+  for (let [position, end] = state.spanOf(query); position < end;) {
+    const [{ key }] = state.entriesIn([position, position + 1]);
     const at = key.indexOf(String(delimiter), String(prefix).length);
-    return at < 0 ? [] : key.slice(0, at) + delimiter;
-  };
-  return {
-    folders: [...new Set(keys.flatMap(folderOf))].map((prefix) => ({ prefix })),
-    entries: keys.filter((key) => folderOf(key).length === 0).map((key) => ({ key })),
-    next: null,
-  };
+    const folder = at < 0 ? undefined : { prefix: key.slice(0, at) + delimiter };
+    if (folder) folders.push(folder);
+    else entries.push({ key });
+    position = folder ? state.spanOf(folder)[1] : position + 1;
+  }
+  return { folders, entries, next: null };
 }
 
 function problemOf(error: unknown): Fields {

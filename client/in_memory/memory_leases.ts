@@ -5,18 +5,13 @@
  */
 import { parseDuration } from "../core/time.ts";
 import { inOrder } from "../core/wire.ts";
+import { byTime, type Change } from "./memory_state.ts";
+import { SortedMap } from "./sorted_map.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** A stored value. */
-interface Attachable {
-  readonly versionstamp: string;
-  readonly lease?: string;
-}
-
 /** What leases need of the database. */
 export interface LeaseStore {
-  readonly values: ReadonlyMap<string, Attachable>;
   /** Deletes keys in one commit. */
   remove(keys: readonly string[]): void;
   refusal(status: number, code: string, detail: string): Error;
@@ -26,6 +21,7 @@ interface LiveLease {
   readonly id: string;
   readonly ttlMs: number;
   readonly grantedAt: string;
+  readonly keys: Set<string>;
   endsAt: number;
 }
 
@@ -37,14 +33,23 @@ const ttlMsMax = 86_400_000;
 export class MemoryLeases {
   readonly #store: LeaseStore;
   readonly #leases = new Map<string, LiveLease>();
+  #byEnd = new SortedMap<LiveLease>();
 
   constructor(store: LeaseStore) {
     this.#store = store;
   }
 
-  /** The times at which the leases expire. */
-  get ends(): number[] {
-    return [...this.#leases.values()].map(({ endsAt }) => endsAt);
+  /** Infinity if there is no lease. */
+  get nextExpiryMs(): number {
+    return this.#byEnd.at(0)?.[1].endsAt ?? Infinity;
+  }
+
+  /** Follows the keys that a commit attaches and detaches. */
+  noteCommit(changes: readonly Change[]): void {
+    for (const [key, after, before] of changes) {
+      if (before?.lease) this.#leases.get(before.lease)?.keys.delete(key);
+      if (typeof after !== "string" && after.lease) this.#leases.get(after.lease)?.keys.add(key);
+    }
   }
 
   /** Answers a request such as `PUT /v1/leases/ID`. @returns Undefined for any other route. */
@@ -58,7 +63,7 @@ export class MemoryLeases {
       const keys = this.#keysOf(lease);
       return { id, ttlMs, token: "", grantedAt, remainingMs: endsAt - Date.now(), keys };
     }
-    if (method === "PUT") lease.endsAt = Date.now() + ttlMs;
+    if (method === "PUT") this.#renew(lease);
     else this.#end(lease);
     return method === "PUT" ? { id, ttlMs } : { id, revoked: true };
   }
@@ -74,7 +79,7 @@ export class MemoryLeases {
 
   /** Ends the leases whose time is over. */
   expire(): void {
-    for (const lease of this.#leases.values()) if (lease.endsAt <= Date.now()) this.#end(lease);
+    while (this.nextExpiryMs <= Date.now()) this.#end(this.#byEnd.values(0, 1)[0]);
   }
 
   #grant(ttl: unknown): Fields {
@@ -84,8 +89,16 @@ export class MemoryLeases {
     }
     const id = crypto.randomUUID().replaceAll("-", "").slice(0, 24);
     const grantedAt = new Date().toISOString();
-    this.#leases.set(id, { id, ttlMs, grantedAt, endsAt: Date.now() + ttlMs });
+    const lease = { id, ttlMs, grantedAt, keys: new Set<string>(), endsAt: 0 };
+    this.#leases.set(id, lease);
+    this.#renew(lease);
     return { id, ttlMs };
+  }
+
+  #renew(lease: LiveLease): void {
+    const others = this.#byEnd.without(byTime(lease.endsAt, lease.id));
+    lease.endsAt = Date.now() + lease.ttlMs;
+    this.#byEnd = others.with(byTime(lease.endsAt, lease.id), lease);
   }
 
   #find(id: string): LiveLease {
@@ -95,12 +108,12 @@ export class MemoryLeases {
   }
 
   #keysOf(lease: LiveLease): string[] {
-    return [...this.#store.values].filter(([, value]) => value.lease === lease.id)
-      .map(([key]) => key).sort(inOrder);
+    return [...lease.keys].sort(inOrder);
   }
 
   #end(lease: LiveLease): void {
     this.#leases.delete(lease.id);
+    this.#byEnd = this.#byEnd.without(byTime(lease.endsAt, lease.id));
     this.#store.remove(this.#keysOf(lease));
   }
 }

@@ -4,16 +4,9 @@
  * @module
  */
 import { refusal } from "../core/errors.ts";
-import type { Content } from "../types/operation_types.ts";
 import { parseDuration } from "../core/time.ts";
-
-/** A value with all that is stored with it, as a response shows it. */
-export interface Stored extends Content {
-  readonly versionstamp: string;
-}
-
-/** A change of a key: its new value, or the reason why it has none. */
-export type Change = readonly [key: string, after: Stored | "delete" | "expire", before?: Stored];
+import { type Change, MemoryState, type Stored } from "./memory_state.ts";
+import { SortedMap } from "./sorted_map.ts";
 
 /** All changes of one version. */
 export interface Commit {
@@ -38,53 +31,65 @@ export function versionAt(moment: unknown): string {
   throw refusal(400, "invalid_request", `Cannot read ${text}: it must be a version or a past time`);
 }
 
-/** Commits, oldest first. */
+/** One version of a key. */
+interface Revision {
+  readonly version: string;
+  readonly after: Change[1];
+  readonly label?: unknown;
+}
+
+/** The commits by version, each with the state after it. */
 export class CommitLog {
-  readonly #commits: Commit[] = [];
-  /** The last version that was forgotten, and the values as of it. */
-  #oldest = versionOf(0);
-  readonly #base = new Map<string, Stored>();
+  #commits = new SortedMap<Commit & { readonly state: MemoryState }>();
+  /** The last version that was forgotten, and the state as of it. */
+  #base = { version: versionOf(0), state: new MemoryState() };
+  readonly #revisionsByKey = new Map<string, SortedMap<Revision>>();
   /** A value may outlast the record of its commit. */
   readonly #labels = new WeakMap<Stored, unknown>();
 
+  /** The state after the last commit. */
+  get state(): MemoryState {
+    return (this.#commits.at(-1)?.[1] ?? this.#base).state;
+  }
+
   add(commit: Commit): void {
-    for (const [, after] of commit.changes) {
-      if (typeof after !== "string") this.#labels.set(after, commit.label);
+    const { version, changes, label } = commit;
+    if (changes.length === 0) return;
+    for (const [key, after] of changes) {
+      if (typeof after !== "string") this.#labels.set(after, label);
+      this.#revisionsByKey.set(
+        key,
+        this.#revisionsOf(key).with(version, { version, after, label }),
+      );
     }
-    if (commit.changes.length === 0 || this.#commits.push(commit) <= commitCountMax) return;
-    const [forgotten] = this.#commits.splice(0, 1);
-    this.#oldest = forgotten.version;
-    apply(this.#base, forgotten.changes);
+    this.#commits = this.#commits.with(version, { ...commit, state: this.state.after(changes) });
+    if (this.#commits.size > commitCountMax) this.#forgetOldest();
   }
 
   /** Returns the commits after a version. @throws {AnkyloError} `gone`. */
   since(version: string): Commit[] {
-    this.#checkRetained(version);
-    return this.#commits.slice(this.#commits.findLastIndex((one) => one.version <= version) + 1);
+    return this.#commits.values(this.#countUpTo(version));
   }
 
-  /** Returns the values at a version. @throws {AnkyloError} `gone`. */
-  valuesAt(version: string): Map<string, Stored> {
-    this.#checkRetained(version);
-    const values = new Map(this.#base);
-    for (const commit of this.#commits) {
-      if (commit.version <= version) apply(values, commit.changes);
-    }
-    const time = timeOf(version);
+  /** Returns the state at a version. @throws {AnkyloError} `gone`. */
+  stateAt(version: string): MemoryState {
+    const count = this.#countUpTo(version);
+    const { state } = count === 0 ? this.#base : this.#commits.values(count - 1, count)[0];
     // An expiry is committed only by the next request.
-    return new Map([...values].filter(([, { expiresAt }]) => !expiresAt || expiresAt > time));
+    return state.after(state.expiriesBy(Date.parse(timeOf(version))));
   }
 
-  /** Returns a key's versions as `/v1/history` shows them. */
-  historyOf(key: string): { readonly versionstamp: string }[] {
-    const base = this.#base.get(key);
-    const first: Commit[] = base ? [{ version: base.versionstamp, changes: [[key, base]] }] : [];
-    return [...first, ...this.#commits].flatMap(({ version, changes, label }) =>
-      changes.filter(([changed]) => changed === key).map(([, after]) => ({
-        ...typeof after === "string" ? { op: after } : { op: "set", ...after },
-        ...{ versionstamp: version, time: timeOf(version), node: "memory", token: "", label },
-      }))
-    ).reverse();
+  /** Returns the newest versions of a key before a cursor, as `/v1/history` shows them. */
+  historyOf(
+    key: string,
+    { cursor, limit }: { readonly cursor?: string; readonly limit: number },
+  ): { readonly versionstamp: string }[] {
+    const revisions = this.#revisionsOf(key);
+    const end = revisions.countWhile((version) => !cursor || version < cursor);
+    return revisions.values(Math.max(0, end - limit), end).map(({ version, after, label }) => ({
+      ...typeof after === "string" ? { op: after } : { op: "set", ...after },
+      ...{ versionstamp: version, time: timeOf(version), node: "memory", token: "", label },
+    })).reverse();
   }
 
   /** Returns the label of the commit that wrote a value. */
@@ -92,16 +97,28 @@ export class CommitLog {
     return this.#labels.get(value);
   }
 
-  #checkRetained(version: string): void {
-    if (version < this.#oldest) throw refusal(410, "version_vacuumed", "The version is too old");
+  #revisionsOf(key: string): SortedMap<Revision> {
+    return this.#revisionsByKey.get(key) ?? new SortedMap();
   }
-}
 
-/** Applies changes to values. */
-export function apply(values: Map<string, Stored>, changes: readonly Change[]): void {
-  for (const [key, after] of changes) {
-    if (typeof after === "string") values.delete(key);
-    else values.set(key, after);
+  #countUpTo(version: string): number {
+    if (version >= this.#base.version) return this.#commits.countWhile((one) => one <= version);
+    throw refusal(410, "version_vacuumed", "The version is too old");
+  }
+
+  /** The values that it wrote stay in their keys' histories until the next ones are forgotten too. */
+  #forgetOldest(): void {
+    const [{ version, changes, state }] = this.#commits.values(0, 1);
+    for (const [key] of changes) {
+      let revisions = this.#revisionsOf(key);
+      const earlier = this.#base.state.values.get(key);
+      if (earlier) revisions = revisions.without(earlier.versionstamp);
+      if (!state.values.get(key)) revisions = revisions.without(version);
+      if (revisions.size > 0) this.#revisionsByKey.set(key, revisions);
+      else this.#revisionsByKey.delete(key);
+    }
+    this.#commits = this.#commits.without(version);
+    this.#base = { version, state };
   }
 }
 

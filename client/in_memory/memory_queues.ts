@@ -4,8 +4,9 @@
  * @module
  */
 import { refusal } from "../core/errors.ts";
-import type { Change, Stored } from "./memory_log.ts";
-import { MemoryRoles } from "./memory_roles.ts";
+import { type Item, MemoryItems, type View } from "./memory_items.ts";
+import type { Change, Stored } from "./memory_state.ts";
+import { MemoryRoles, type Role } from "./memory_roles.ts";
 import type { KeyMutation, Mutation, QueueMutation } from "../types/operation_types.ts";
 import { isOfQueue } from "../keys/operations.ts";
 import type { AddedJob, JobState } from "../types.ts";
@@ -15,18 +16,10 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /** What queues need of the database. */
 export interface QueueStore {
-  readonly values: ReadonlyMap<string, Stored>;
+  get(key: string): Stored | undefined;
   commit(make: (version: string) => readonly Change[]): string;
   /** Runs the `delete` of a batch, and returns its result. */
   delete(key: string): Fields;
-}
-
-interface Item {
-  readonly key: string;
-  readonly prefix: string;
-  readonly due: number;
-  readonly serial: string;
-  readonly tries: number;
 }
 
 interface Terms {
@@ -47,8 +40,8 @@ interface NewItem extends Item {
 
 /** What the operations of one transaction have done so far. */
 interface Plan {
-  /** The `id` of each waiting or running job, by queue and job ID. */
-  readonly live: Map<string, Map<unknown, string>>;
+  /** The waiting or running jobs that it has changed, by `liveName`. Undefined for one that has ended. */
+  readonly live: Map<string, Item | undefined>;
   readonly reruns: Map<string, NewItem>;
   readonly jobs: (AddedJob & { readonly prefix: string })[];
   readonly cancelled: (JobState | null)[];
@@ -71,6 +64,7 @@ export class MemoryQueues {
   /** The successors of running jobs that were replaced, by `jobOf` those jobs. */
   readonly #reruns = new Map<string, NewItem>();
   readonly #roles = new MemoryRoles();
+  readonly #items = new MemoryItems();
   #lastMicros = 0;
 
   constructor(store: QueueStore) {
@@ -124,7 +118,9 @@ export class MemoryQueues {
       onCommit: () => {
         for (const [job, rerun] of plan.reruns) this.#reruns.set(job, rerun);
         const given = new Set<Mutation>(mutations);
-        for (const write of [...ended, ...writes]) if (!given.has(write)) this.#track(write.key);
+        for (const write of [...ended, ...writes]) {
+          if (!given.has(write)) this.#setRole(write.key, "job");
+        }
         return resultOf(plan);
       },
     };
@@ -134,16 +130,16 @@ export class MemoryQueues {
   noteCommit(changes: readonly Change[]): void {
     const written = itemsOf(changes.map(([key]) => key)).map((item) => {
       const { key, prefix } = item;
-      const value = this.#store.values.get(key);
-      const isLive = () => this.#liveIds(prefix).has(idOf(item));
-      return { key, value, role: value && this.#roles.ofWrite(key, value, isLive) };
+      const value = this.#store.get(key);
+      const isLive = () => this.#newestWithId(prefix, idOf(item)) !== undefined;
+      return { key, role: value && this.#roles.ofWrite(key, value, isLive) };
     });
-    for (const { key, value, role } of written) this.#roles.set(key, value, role);
+    for (const { key, role } of written) this.#setRole(key, role);
   }
 
   /** Follows the revert of a key to an earlier value. */
   noteRevert(key: string, earlier: Stored): void {
-    this.#roles.set(key, this.#store.values.get(key), this.#roles.ofEarlier(earlier));
+    this.#setRole(key, this.#roles.ofEarlier(earlier));
   }
 
   /** Returns the acknowledgment that deleting a key stands for, if its job is to run once more. */
@@ -161,7 +157,7 @@ export class MemoryQueues {
     const prefix = `${decodeURIComponent(name)}/`;
     return () => {
       this.#expireLastAttempts(prefix);
-      return monotonicMs() < endsAt && !this.#items(prefix).some(({ due }) => due <= this.#now());
+      return monotonicMs() < endsAt && this.#dueCount(prefix) === 0;
     };
   }
 
@@ -206,10 +202,8 @@ export class MemoryQueues {
   #planAck(plan: Plan, { queue, id }: QueueMutation<"ack">): KeyMutation[] {
     const prefix = `${queue}/`;
     const item = this.#held(prefix + id);
-    const live = this.#liveIn(plan, prefix);
     const next = this.#successorOf(prefix, item);
-    if (next) live.set(this.#jobIdOf(item), idOf(next));
-    else live.delete(this.#jobIdOf(item));
+    plan.live.set(liveName(prefix, this.#jobIdOf(item)), next);
     return [{ op: "delete", key: item.key }, ...next ? [next.write] : []];
   }
 
@@ -218,14 +212,12 @@ export class MemoryQueues {
     if (plan.jobs.some((job) => job.prefix === prefix && job.jobId === jobId)) {
       throw refusal(400, "invalid_request", "Cannot cancel a job that this transaction enqueues");
     }
-    const live = this.#liveIn(plan, prefix);
-    const holder = itemsOf([prefix + live.get(jobId)]).at(0);
-    const item = holder ??
-      this.#items(prefix + dead).findLast((one) => this.#jobIdOf(one) === jobId);
+    const holder = this.#liveIn(plan, prefix, jobId);
+    const item = holder ?? this.#newestWithId(prefix + dead, jobId);
     const state = holder ? this.#stateOf(holder) : item ? "dead" : null;
     if (cancel.state !== undefined && !isWaiting(state)) plan.failedCancels.push(at);
     plan.cancelled.push(state);
-    live.delete(jobId);
+    plan.live.set(liveName(prefix, jobId), undefined);
     return item ? [{ op: "delete", key: item.key }] : [];
   }
 
@@ -236,10 +228,10 @@ export class MemoryQueues {
     const prefix = `${enqueue.queue}/`;
     const item = this.#newItem(prefix, enqueue);
     const jobId = this.#jobIdOf(item);
-    const live = enqueue.jobId === undefined ? undefined : this.#liveIn(plan, prefix);
-    const holder = itemsOf([prefix + live?.get(jobId)]).at(0);
+    const hasId = enqueue.jobId !== undefined;
+    const holder = hasId ? this.#liveIn(plan, prefix, jobId) : undefined;
     const note = (current: Item, outcome?: AddedJob["outcome"]): void => {
-      live?.set(jobId, idOf(current));
+      if (hasId) plan.live.set(liveName(prefix, jobId), current);
       plan.jobs.push({
         prefix,
         id: idOf(current),
@@ -263,9 +255,10 @@ export class MemoryQueues {
     return [{ op: "delete", key: holder.key }, next.write];
   }
 
-  #liveIn({ live }: Plan, prefix: string): Map<unknown, string> {
-    if (!live.has(prefix)) live.set(prefix, this.#liveIds(prefix));
-    return live.get(prefix) as Map<unknown, string>;
+  /** Returns the waiting or running job with an ID. */
+  #liveIn({ live }: Plan, prefix: string, jobId: string): Item | undefined {
+    const name = liveName(prefix, jobId);
+    return live.has(name) ? live.get(name) : this.#newestWithId(prefix, jobId);
   }
 
   /** Returns the item that a replaced job becomes when its delivery ends. */
@@ -310,22 +303,21 @@ export class MemoryQueues {
   }
 
   #take(prefix: string, query: Fields): Fields {
-    for (const item of this.#reruns.size > 0 ? this.#items(prefix) : []) {
+    for (const item of this.#dueIn(prefix, "rerun")) {
       const next = this.#successorOf(prefix, item);
-      if (next && item.due <= this.#now()) this.#move(item, next.key);
+      if (next) this.#move(item, next.key);
     }
     const now = this.#now();
     const until = now + msOf(query.for ?? "30s") * 1_000;
-    const ready = this.#items(prefix).filter(({ due }) => due <= now);
-    const items = ready.slice(0, countOf(query.limit ?? 1, 1_000)).map((item) => {
+    const count = Math.min(this.#dueCount(prefix), countOf(query.limit ?? 1, 1_000));
+    const items = this.#items.of(prefix).values(0, count).map((item) => {
       const tries = item.tries + 1;
       const shown = this.#shown(item);
       const pauseMs = this.#pausesOf(prefix, item)[item.tries] ?? 0;
       const id = idOf({ ...item, due: until + pauseMs * 1_000, tries });
-      const terms = this.#lease(item, prefix + id);
       // A run whose lease has expired was not refused, and ends the series.
-      if (terms.isLeased) terms.refusals = 0;
-      terms.isLeased = true;
+      const hasExpired = this.#termsOf(item)?.isLeased;
+      this.#lease(item, prefix + id, { isLeased: true, ...hasExpired && { refusals: 0 } });
       return { ...shown, id, tries, until: timeOf(until) };
     });
     return { items };
@@ -361,67 +353,72 @@ export class MemoryQueues {
     const due = this.#now() + (isDead ? 0 : pauseMs * 1_000);
     const tries = isDead ? 0 : Math.max(0, item.tries - (isCounted ? 0 : 1));
     const id = (isDead ? dead : "") + idOf({ ...item, due, tries });
-    const terms = this.#move(item, prefix + id);
-    terms.isLeased = false;
-    terms.refusals = refusals;
-    if (!interrupted || reason !== undefined) terms.reason = reason as string || undefined;
+    this.#move(item, prefix + id, {
+      isLeased: false,
+      refusals,
+      ...(!interrupted || reason !== undefined) && { reason: reason as string || undefined },
+    });
     return { id, dead: isDead, due: timeOf(due) };
   }
 
   #redrive(prefix: string, { id, limit = 1_000, before = this.#now() }: Fields): Fields {
-    const all = this.#items(prefix + dead).filter(({ key, due }) =>
-      due <= Number(before) && (id === undefined || key.endsWith(`/${id}`))
-    );
     const countMax = countOf(limit, 1_000);
-    const live = this.#liveIds(prefix);
+    const all = this.#items.of(prefix + dead);
+    const key = prefix + dead + String(id).replace(dead, "");
+    const start = id === undefined ? 0 : all.countWhile((one) => one < key);
+    const end = all.countWhile((one, { due }) =>
+      due <= Number(before) && (id === undefined || one <= key)
+    );
     let [redriven, skipped] = [0, 0];
-    for (const item of all) {
+    for (const [, item] of all.entries(start, end)) {
       if (redriven === countMax) break;
-      const jobId = this.#jobIdOf(item);
-      if (live.has(jobId)) {
+      if (this.#newestWithId(prefix, this.#jobIdOf(item))) {
         skipped++;
         continue;
       }
       const id = idOf({ ...item, due: this.#now(), tries: 0 });
-      Object.assign(this.#move(item, prefix + id), { reason: undefined, isLeased: false });
-      live.set(jobId, id);
+      this.#move(item, prefix + id, { reason: undefined, isLeased: false });
       redriven++;
     }
-    return { redriven, skipped, more: all.length > redriven + skipped, before: String(before) };
+    return { redriven, skipped, more: end - start > redriven + skipped, before: String(before) };
   }
 
   #purge(prefix: string, { state = "dead", limit = 1_000, before = this.#now() }: Fields): Fields {
     if (state !== "dead" && state !== "waiting") throw invalid(`the state ${state}`);
-    const found = state === "dead"
-      ? this.#items(prefix + dead).filter(({ due }) => due <= Number(before))
-      : this.#items(prefix).filter((item) => this.#stateOf(item) !== "running");
-    const all = found.filter((item) => !this.#isCopy(item));
-    const some = all.slice(0, countOf(limit, 1_000));
+    const countMax = countOf(limit, 1_000);
+    const found: Item[] = [];
+    for (const [, item] of this.#items.of(state === "dead" ? prefix + dead : prefix).entries()) {
+      if (found.length > countMax || (state === "dead" && item.due > Number(before))) break;
+      const isRunning = state === "waiting" && this.#stateOf(item) === "running";
+      if (!isRunning && !this.#isCopy(item)) found.push(item);
+    }
+    const some = found.slice(0, countMax);
     this.#delete(some);
-    return { purged: some.length, more: all.length > some.length, before: String(before) };
+    return { purged: some.length, more: found.length > countMax, before: String(before) };
   }
 
   #stats(prefix: string, { peek }: Fields): Fields {
-    const items = this.#items(prefix);
-    const states = items.map((item) => this.#stateOf(item));
-    const count = (state: JobState) => states.filter((one) => one === state).length;
+    const items = this.#items.of(prefix);
+    const now = this.#now();
+    const isDue = (_: string, { due }: Item): boolean => due <= now;
+    const ready = items.countWhile(isDue);
+    const deliveries = this.#items.of(prefix, "leased");
+    const leased = deliveries.size - deliveries.countWhile(isDue);
     return {
-      ready: count("ready"),
-      delayed: count("delayed"),
-      leased: count("running"),
-      dead: this.#items(prefix + dead).length,
-      refused: items.filter((item) => this.#refusalsOf(item) > 0).length,
-      oldestAgeMs: states[0] === "ready" ? Math.floor((this.#now() - items[0].due) / 1_000) : null,
-      items: peek && items.slice(0, countOf(peek, 1_000)).map((item) => this.#shown(item)),
+      ready,
+      delayed: items.size - ready - leased,
+      leased,
+      dead: this.#items.of(prefix + dead).size,
+      refused: this.#items.of(prefix, "refused").size,
+      oldestAgeMs: ready > 0 ? Math.floor((now - items.values(0, 1)[0].due) / 1_000) : null,
+      items: peek && items.values(0, countOf(peek, 1_000)).map((item) => this.#shown(item)),
     };
   }
 
   /** Returns the live job with an ID, or else the newest dead one. */
   #job(prefix: string, jobId: string): { readonly item: Item; readonly state: JobState } {
-    jobIdOf(jobId);
-    const hasId = (item: Item) => this.#jobIdOf(item) === jobId;
-    const live = this.#items(prefix).find(hasId);
-    const item = live ?? this.#items(prefix + dead).findLast(hasId);
+    const live = this.#newestWithId(prefix, jobIdOf(jobId));
+    const item = live ?? this.#newestWithId(prefix + dead, jobId);
     if (!item) throw refusal(404, "not_found", "The queue has no job with this ID");
     return { item, state: live ? this.#stateOf(live) : "dead" };
   }
@@ -429,16 +426,23 @@ export class MemoryQueues {
   /** Moves last attempts whose leases have expired to the dead-letter queue, also if that is the queue in use. */
   #expireLastAttempts(prefix: string): void {
     if (prefix.endsWith(`/${dead}`)) this.#expireLastAttempts(prefix.slice(0, -dead.length));
-    for (const item of this.#items(prefix)) {
-      if (!this.#isLastAttempt(prefix, item) || item.due > this.#now()) continue;
-      const terms = this.#move(item, prefix + dead + idOf({ ...item, tries: 0 }));
-      Object.assign(terms, { isLeased: false, refusals: 0 });
+    for (const item of this.#dueIn(prefix, "spent")) {
+      const key = prefix + dead + idOf({ ...item, tries: 0 });
+      this.#move(item, key, { isLeased: false, refusals: 0 });
     }
   }
 
-  /** Returns the `id` of each waiting or running job, by job ID. */
-  #liveIds(prefix: string): Map<unknown, string> {
-    return new Map(this.#items(prefix).map((item) => [this.#jobIdOf(item), idOf(item)]));
+  #newestWithId(prefix: string, jobId: string): Item | undefined {
+    return this.#items.of(prefix, `job ${jobId}`).at(-1)?.[1];
+  }
+
+  #dueCount(prefix: string, view?: View): number {
+    const now = this.#now();
+    return this.#items.of(prefix, view).countWhile((_, { due }) => due <= now);
+  }
+
+  #dueIn(prefix: string, view: View): Item[] {
+    return this.#items.of(prefix, view).values(0, this.#dueCount(prefix, view));
   }
 
   #stateOf(item: Item): JobState {
@@ -460,7 +464,7 @@ export class MemoryQueues {
 
   #shown(item: Item): Fields {
     const { reason } = this.#termsOf(item) ?? {};
-    const stored = this.#store.values.get(item.key);
+    const stored = this.#store.get(item.key);
     return { ...stored, id: idOf(item), jobId: this.#jobIdOf(item), tries: item.tries, reason };
   }
 
@@ -474,14 +478,14 @@ export class MemoryQueues {
   }
 
   /** As `#move`, to the key of a delivery. */
-  #lease(item: Item, key: string): Partial<Terms> {
-    this.#roles.noteDelivery(key, this.#store.values.get(item.key) as Stored);
-    return this.#move(item, key);
+  #lease(item: Item, key: string, changes?: Partial<Terms>): void {
+    this.#roles.noteDelivery(key, this.#store.get(item.key) as Stored);
+    this.#move(item, key, changes);
   }
 
-  /** Renames an item, and returns its terms. */
-  #move(item: Item, key: string): Partial<Terms> {
-    const stored = this.#store.values.get(item.key) as Stored;
+  /** Renames an item, and changes its terms. */
+  #move(item: Item, key: string, changes?: Partial<Terms>): void {
+    const stored = this.#store.get(item.key) as Stored;
     const jobId = this.#jobIdOf(item);
     if (this.#isCopy(item)) {
       this.#terms.set(jobOf(item), { pausesMs: pausesMsDefault, prefix: item.prefix, jobId });
@@ -490,12 +494,25 @@ export class MemoryQueues {
     this.#store.commit((
       versionstamp,
     ) => [[item.key, "delete"], [key, { ...stored, versionstamp }]]);
-    this.#track(key);
-    return this.#termsOf(item) ?? {};
+    Object.assign(this.#terms.get(jobOf(item)) ?? {}, changes);
+    this.#setRole(key, "job");
   }
 
-  #track(key: string): void {
-    this.#roles.set(key, this.#store.values.get(key), "job");
+  /** Also indexes the key, so it must follow every change to its job's terms or rerun. */
+  #setRole(key: string, role: Role | undefined): void {
+    this.#roles.set(key, this.#store.get(key), role);
+    for (const item of itemsOf([key])) {
+      this.#items.set(item, this.#roles.isItem(key) ? this.#viewsOf(item) : []);
+    }
+  }
+
+  #viewsOf(item: Item): View[] {
+    const views: View[] = ["all", `job ${this.#jobIdOf(item)}`];
+    if (this.#termsOf(item)?.isLeased) views.push("leased");
+    if (this.#refusalsOf(item) > 0) views.push("refused");
+    if (this.#reruns.has(jobOf(item))) views.push("rerun");
+    if (this.#isLastAttempt(item.prefix, item)) views.push("spent");
+    return views;
   }
 
   /** A copy has none until it moves. */
@@ -513,13 +530,6 @@ export class MemoryQueues {
     throw refusal(404, "not_found", "The item was acknowledged or redelivered");
   }
 
-  /** Returns the items of a queue in delivery order. */
-  #items(prefix: string): Item[] {
-    const keys = this.#roles.itemKeys()
-      .filter((key) => key.startsWith(prefix) && !key.includes("/", prefix.length));
-    return itemsOf(keys.sort());
-  }
-
   #now(): number {
     return this.#lastMicros = Math.max(Date.now() * 1_000, this.#lastMicros + 1);
   }
@@ -535,6 +545,10 @@ function resultOf({ jobs, cancelled }: Plan): Fields {
       outcomes: jobs.map(({ outcome }) => outcome ?? null),
     },
   };
+}
+
+function liveName(prefix: string, jobId: string): string {
+  return JSON.stringify([prefix, jobId]);
 }
 
 function isWaiting(state: JobState | null): boolean {

@@ -4,9 +4,9 @@
  * @module
  */
 import { exactJson } from "../documents/mutations.ts";
-import type { Stored } from "./memory_log.ts";
+import type { Stored } from "./memory_state.ts";
 
-type Role = "job" | "copy" | "receipt";
+export type Role = "job" | "copy" | "receipt";
 
 /** The roles of the keys that have the name of an item. */
 export class MemoryRoles {
@@ -27,10 +27,6 @@ export class MemoryRoles {
   /** Tells whether a take can deliver a key. */
   isItem(key: string): boolean {
     return (this.of(key) ?? "receipt") !== "receipt";
-  }
-
-  itemKeys(): string[] {
-    return [...this.#byKey.keys()].filter((key) => this.isItem(key));
   }
 
   /** Returns the role of a program's write. @param isLive Tells whether the job that had the key first still exists. */
