@@ -173,9 +173,17 @@ export class Ledger {
   }
 
   /** Yields the pending keys in order, except that the others of a commit follow its first one. */
-  *pendingByCommit(): Generator<PlannedKey, undefined> {
-    const text = `SELECT key FROM plan WHERE outcome = 'pending'
-      ORDER BY min(key) OVER (PARTITION BY last), key`;
+  pendingByCommit(): Generator<PlannedKey, undefined> {
+    return this.#pendingBy("min(key) OVER (PARTITION BY last), key");
+  }
+
+  /** Yields the pending keys in the reverse order of their commits. */
+  pendingNewestFirst(): Generator<PlannedKey, undefined> {
+    return this.#pendingBy("last DESC, key");
+  }
+
+  *#pendingBy(order: string): Generator<PlannedKey, undefined> {
+    const text = `SELECT key FROM plan WHERE outcome = 'pending' ORDER BY ${order}`;
     for (const { key } of this.#rows<{ key: string }>(text)) {
       const planned = this.pending(keyOf(key));
       if (planned !== undefined) yield planned;

@@ -32,6 +32,11 @@ interface Refusal {
   readonly keyBase64?: string;
 }
 
+interface Pass {
+  /** Leaves a step pending if a key outside it has yet to give up a unique value. */
+  readonly mayPostpone?: boolean;
+}
+
 const rangeCheckCountMax = 100;
 const stepCountMax = transactionCheckCountMax - rangeCheckCountMax;
 const stepLengthMax = 2 * 1_048_576;
@@ -73,20 +78,31 @@ export class Reverter {
     const { ledger } = this.#plan;
     const { time } = await writesPage(this.#context, ledger.selection.request.range);
     this.#offsetMicros = versionOf(time) - clock.monotonicMs() * 1_000;
+    await this.#revertAll(ledger.pendingByCommit(), { mayPostpone: true });
+    // Each commit had freed the unique values that later ones took, so in this order few keys wait for another.
+    await this.#revertAll(ledger.pendingNewestFirst(), { mayPostpone: false });
+  }
+
+  async #revertAll(keys: Iterable<PlannedKey>, options: Pass): Promise<void> {
+    const { clock } = this.#context;
     let tookMs = 0;
-    for (const step of stepsOf(ledger.pendingByCommit())) {
+    for (const step of stepsOf(keys)) {
       // Leaves half of the time to the application.
       if (tookMs > 0) await clock.sleep(Math.min(tookMs, pauseMsMax));
       const startMs = clock.monotonicMs();
-      await this.#revert(step);
+      await this.#revert(step, options);
       tookMs = clock.monotonicMs() - startMs;
     }
   }
 
-  async #revert(given: Step): Promise<void> {
+  async #revert(given: Step, { mayPostpone }: Pass = {}): Promise<void> {
     const step = this.#hasReordered ? this.#stillPending(given) : given;
     const error = await this.#commit(step);
     if (error === undefined) return;
+    const holder = mayPostpone ? holderOf(error) : undefined;
+    const waitsForOtherStep = holder !== undefined && this.#plan.ledger.pending(holder) &&
+      step.every(({ key }) => key !== holder);
+    if (waitsForOtherStep) return;
     const rest = this.#stillPending(step);
     if (rest.length > 1) {
       for (const half of halvesOf(rest)) await this.#revert(half);

@@ -312,3 +312,21 @@ test("undo reverts unique values that were moved along a chain or a cycle", asyn
     deepEqual(await db.values(), before);
   }
 }, { valueSizeMax: "2MiB" });
+
+test("undo reverts a long chain of unique values in a few transactions", async (db) => {
+  const count = 1_200;
+  const write = async (shift: number): Promise<void> => {
+    const entries = Object.entries(users(count, (at) => ({ email: at + shift })));
+    for (let start = 0; start < count; start += 100) {
+      await db.write(Object.fromEntries(entries.slice(start, start + 100)));
+    }
+  };
+  await write(0);
+  await db.text("index create u/ email --unique");
+  const since = await db.mark();
+  await write(-1);
+  await db.text(`undo -p u/ --since ${since} -y`);
+  deepEqual(await db.values(), users(count, (email) => ({ email })));
+  const commits = new Set((await db.json("export u/")).map(({ versionstamp }) => versionstamp));
+  equal(commits.size, 2);
+});
