@@ -10,6 +10,7 @@ import type { Connection } from "../connection/connection.ts";
 import { AnkyloError, errorOf, withExpiryAdvice } from "../core/errors.ts";
 import { failureOf } from "../core/failures.ts";
 import { FaultTolerance } from "../core/fault_tolerance.ts";
+import { LineBuffer } from "../core/lines.ts";
 import { host } from "../core/host.ts";
 import type { SilenceWatch } from "../connection/liveness.ts";
 import { jsonSizeOf, readAhead } from "../queries/read_ahead.ts";
@@ -133,7 +134,7 @@ async function* follow(
             conflicts: options.conflicts,
             prev: options.prev,
           }),
-          options: { ...options, signal },
+          options: { ...options, signal, lane: "none" },
           read: (answer) => answer,
         });
         isOpen = true;
@@ -212,10 +213,13 @@ export async function* commitsOf(
   const reader = (body as ReadableStream<Uint8Array>).getReader();
   const events = [];
   const decoder = new TextDecoder();
+  const lines = new LineBuffer();
+  /** The lines of the current event. */
+  const fields: string[] = [];
   const end = () => void reader.cancel().catch(() => {});
   signal.addEventListener("abort", end);
   try {
-    for (let text = ""; !signal.aborted;) {
+    while (!signal.aborted) {
       // There is news every 5 s, if only that there is none.
       const timer = host.setTimeout(end, 15_000);
       const silence = watchSender?.(end);
@@ -224,10 +228,12 @@ export async function* commitsOf(
         silence?.clear();
       });
       if (done) return;
-      text += decoder.decode(value, { stream: true });
-      const parts = text.split("\n\n");
-      text = parts.pop() ?? "";
-      for (const part of parts) {
+      for (const line of lines.push(decoder.decode(value, { stream: true }))) {
+        if (line !== "") {
+          fields.push(line);
+          continue;
+        }
+        const part = fields.splice(0).join("\n");
         const [, type, id, data] = /event: (\w+)\n(?:id: (\w+)\n)?data: (.+)/s.exec(part) ?? [];
         if (type === "reset") {
           const { reason: code, ...fields } = JSON.parse(data);

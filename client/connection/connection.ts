@@ -30,6 +30,7 @@ import {
 import type { Call, ConnectOptions } from "../types.ts";
 import { JsonCodec } from "../core/numbers.ts";
 import { needsPrimary, PrimarySearch } from "./primary_search.ts";
+import { type Lane, type Permit, RequestLanes } from "./request_lanes.ts";
 import { RetryScopes } from "./retry_scope.ts";
 import { retryMsLeft, retryWindowMs } from "./retry_window.ts";
 import { Routing } from "./routing.ts";
@@ -40,8 +41,13 @@ import { textTransport } from "../runtimes/text_fetch.ts";
 import { WarningReporter } from "../core/warning_reporter.ts";
 import { warningsOf } from "../core/warnings.ts";
 
-/** Options with the time at which a call ends, and a limit for its attempts that doubles whenever one reaches it. */
-export type Timed = Call & { readonly endsAt?: number; readonly attemptMsMax?: number };
+/** The options of a call, and those that only the client sets. */
+export type Timed = Call & {
+  readonly endsAt?: number;
+  /** A limit for attempts that doubles whenever one reaches it. */
+  readonly attemptMsMax?: number;
+  readonly lane?: Lane;
+};
 
 /** A request for a route of the HTTP API, with all its tries. */
 export interface RouteRequest<Answer> {
@@ -78,7 +84,7 @@ export interface RouteRequest<Answer> {
   readonly failed?: (failure: AnkyloError, isInDoubt?: boolean) => void;
   /**
    * Ends the tries, in place of `timeout`. Such a request goes as it is to the URLs that were given:
-   * without a time limit, a session or a search for the leader.
+   * without a time limit, a lane, a session or a search for the leader.
    */
   readonly isLast?: (failure: AnkyloError, tryCount: number) => boolean;
 }
@@ -136,6 +142,7 @@ export class Connection {
   /** Set from a refusal by a cluster that is not the primary until the primary responds. */
   #hasLostPrimary = false;
   readonly #searchLeader = new SearchLeader();
+  readonly #lanes = new RequestLanes();
 
   /** Without `reportsEveryWarning`, only the first response with each warning code is reported. */
   constructor(given: readonly string[], givenOptions: ConnectOptions, reportsEveryWarning = false) {
@@ -240,13 +247,29 @@ export class Connection {
 
   /** Sends a request to node after node, until one answers or the time is over. */
   async send<Answer>(request: RouteRequest<Answer>): Promise<Answer> {
+    const { options, isLast } = request;
+    const { lane = "calls", signal } = options;
+    const endsAt = isLast ? Infinity : this.endOf(options);
+    if (isLast || lane === "none") return await this.#retry(request, { endsAt });
+    const entered = this.#lanes.enter(lane, { endsAt, signal, endpoints: this.endpoints });
+    const permit = entered instanceof Promise ? await entered : entered;
+    try {
+      return await this.#retry(request, { endsAt, permit });
+    } finally {
+      permit.release();
+    }
+  }
+
+  async #retry<Answer>(
+    request: RouteRequest<Answer>,
+    { endsAt, permit }: { endsAt: number; readonly permit?: Permit },
+  ): Promise<Answer> {
     const { path, body, method = body && "POST", isWrite, read, options, isLast } = request;
     // Any node can answer these as well as the leader.
     const isStale = isLast || /consistency|watch|cluster/.test(path);
     const { waitMs = 0 } = request;
     const { signal } = options;
     let { attemptMsMax = isWrite ? retryWindowMs : 6e5 } = options;
-    let endsAt = isLast ? Infinity : this.endOf(options);
     /** When the first attempt that may have had an effect was sent. */
     let appliedSince: Instant | undefined;
     /** Attempts whose connection was refused or reset. They are no reason to give the next one more time. */
@@ -392,7 +415,7 @@ export class Connection {
           // The response only asks the client for another attempt, so the call fails for lack of time.
           error = timedOut(`The write timed out before ${url} could accept it`, endpoints);
         }
-        const { kind, remedy, isInDoubt } = failureOf(error);
+        const { kind, scope, remedy, isInDoubt } = failureOf(error);
         const isRouted = !tryCount && url === leader;
         // One address may refuse what another accepts, for example if it expects a proxy's headers.
         const isAddressRefused = remedy === "access" && !error.problem?.needs;
@@ -401,6 +424,7 @@ export class Connection {
           // A node that checks the token or a quota, or a proxy, refuses without a look at earlier tries.
           throw remedy !== "none" && doubt || error;
         }
+        if (scope === "shard") permit?.stepAside();
         if (isInDoubt) doubt ??= error;
         doubt = write?.outcome ?? doubt;
         if (isWrite && (doubt || request.isPartlyApplied?.())) appliedSince ??= tried;

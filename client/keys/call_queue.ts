@@ -343,7 +343,7 @@ export class CallQueue {
       key,
       body: `{"operations":[${calls.map(({ json }) => json)}]}`,
       isWrite,
-      options: { endsAt },
+      options: { endsAt, lane: "none" },
       readsText: true,
       read: async (answer, doubt) => {
         const response = await this.#connection.json.read<{ results: Shown[] }>(answer);

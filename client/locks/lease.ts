@@ -8,7 +8,6 @@ import { leaseSignatures } from "../arguments/signatures.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
 import { AnkyloError } from "../core/errors.ts";
 import { graceMsOf, Renewal } from "./renewal.ts";
-import { RenewalSlots } from "./renewal_slots.ts";
 import { elapsedMs, instant, millisecondsOf } from "../core/time.ts";
 import type { Call, Duration, Lease, LeaseOptions } from "../types.ts";
 
@@ -23,8 +22,6 @@ const lateCountMax = 20;
 /** Time to revoke a lease that could not be renewed. It expires anyway. */
 const lostTimeout = "1s";
 
-const slotsByClient = new WeakMap<Connection, RenewalSlots>();
-
 /** Grants a lease, or adopts an existing one, and renews it until it is revoked or lost. */
 export async function holdLease(
   connection: Connection,
@@ -38,7 +35,12 @@ export async function holdLease(
     throw new AnkyloError("invalid", 'Invalid lease: expected a TTL such as "10s", or { id }');
   }
   const renew = (id: string, options: Timed) =>
-    connection.send<Granted>({ path: pathOf(id), method: "PUT", expects: "ttlMs", options });
+    connection.send<Granted>({
+      path: pathOf(id),
+      method: "PUT",
+      expects: "ttlMs",
+      options: { lane: "leases", ...options },
+    });
   let since = instant();
   const { id, ttlMs } = await (isNew ? grant(connection, given, call) : renew(given.id, call));
   // After a slow response, too little of the TTL may be certain.
@@ -52,8 +54,6 @@ export async function holdLease(
     since = instant();
     await renew(id, call);
   }
-  const slots = slotsByClient.get(connection) ?? new RenewalSlots();
-  slotsByClient.set(connection, slots);
   // Cancels the renewal in flight, which would keep the process alive.
   const ending = new AbortController();
   const renewal = new Renewal(connection, {
@@ -61,7 +61,6 @@ export async function holdLease(
     since,
     graceMs: graceMsOf(grace, ttlMs),
     signal,
-    slots,
     outlastsDeadline: true,
     renew: (options) => renew(id, { ...options, signal: ending.signal }),
   });

@@ -106,7 +106,7 @@ class LockKey {
       key: this.key,
       body: JSON.stringify({ operations: [{ ...this.#operation, ...condition }] }),
       isWrite: true,
-      options,
+      options: this.version ? { lane: "leases", ...options } : options,
       async read(answer) {
         const [result]: Shown[] = (await answer.json()).results;
         if (result.status !== 200) throw errorOf(result, true);
@@ -130,7 +130,7 @@ class LockKey {
         key,
         body,
         isWrite: true,
-        options,
+        options: { lane: "leases", ...options } satisfies Timed,
       };
       this.version = (await this.#connection.send<Shown>(request)).versionstamp;
     } catch (error) {

@@ -11,7 +11,7 @@ import { AnkyloError } from "../core/errors.ts";
 import { classified, type Endpoints } from "../core/failures.ts";
 import { FaultTolerance } from "../core/fault_tolerance.ts";
 import { host, type Timer } from "../core/host.ts";
-import type { RenewalSlots } from "./renewal_slots.ts";
+import { RenewalSlots } from "./renewal_slots.ts";
 import {
   alarm,
   elapsedMs,
@@ -34,11 +34,12 @@ export interface RenewalOptions {
   readonly signal?: AbortSignal;
   /** Keeps renewing after the deadline has aborted the signal: a server that was down has ended nothing. */
   readonly outlastsDeadline?: boolean;
-  readonly slots?: RenewalSlots;
   /** Tells whether renewals wait for another request of the holder, so that a missed deadline proves no outage. */
   isHeldUp?(): boolean;
   renew(options: Timed): Promise<unknown>;
 }
+
+const slotsByClient = new WeakMap<Connection, RenewalSlots>();
 
 /** The share of a TTL that a holder relies on. The rest allows for late timers and for clocks that differ in rate. */
 const trustedShare = 0.9;
@@ -67,6 +68,7 @@ export class Renewal implements Holding {
   #end: (reason: unknown) => void = () => {};
   readonly #options: RenewalOptions;
   readonly #siblings: Set<Renewal>;
+  readonly #slots: RenewalSlots;
   readonly #lost: ReturnType<typeof alarm>;
   readonly #endpoints: Endpoints;
   readonly #tolerance: FaultTolerance;
@@ -92,6 +94,8 @@ export class Renewal implements Holding {
     this.#lost = alarm(Infinity, options.signal);
     this.signal = checkedOnRead(this.#lost.signal, () => this.#checkDeadline());
     this.#siblings = Renewal.#runningOf(connection).add(this);
+    this.#slots = slotsByClient.get(connection) ?? new RenewalSlots();
+    slotsByClient.set(connection, this.#slots);
     const closing = connection.closing.signal;
     if (closing.aborted) this.lose(closing.reason);
     else this.#tick();
@@ -161,7 +165,7 @@ export class Renewal implements Holding {
     this.#stalledMs += this.#overdueMs;
     const dueMs = this.#options.ttlMs / 3 - elapsedMs(this.#since);
     if (dueMs <= 0) {
-      this.#renewing ??= (this.#options.slots?.run(() => this.#renew()) ?? this.#renew()).then(
+      this.#renewing ??= this.#slots.run(() => this.#renew()).then(
         () => {
           this.#renewing = undefined;
           this.#tick();
@@ -179,7 +183,7 @@ export class Renewal implements Holding {
     try {
       // Short attempts, so that a frozen node leaves time for the others.
       const attemptMsMax = Math.max(attemptMsMin, this.#options.ttlMs / 10, 2 * this.#latencyMs);
-      await this.#options.renew({ endsAt: now() + this.#leftMs, attemptMsMax });
+      await this.#options.renew({ endsAt: now() + this.#leftMs, attemptMsMax, lane: "none" });
       this.#since = sent;
       this.#latencyMs = elapsedMs(sent);
       this.#stalledMs = 0;

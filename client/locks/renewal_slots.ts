@@ -7,6 +7,7 @@
  * @module
  */
 import { host } from "../core/host.ts";
+import { Slots } from "../core/slots.ts";
 
 const slotCount = 128;
 /** A slower renewal gives up its slot, so that one unavailable shard cannot hold up the leases of others for long. */
@@ -14,21 +15,19 @@ const holdMsMax = 500;
 
 /** Runs renewals in order of arrival. */
 export class RenewalSlots {
-  readonly #waiting = new Set<() => void>();
-  #freeCount = slotCount;
+  readonly #slots = new Slots(slotCount);
 
   /** Runs a renewal once a slot is free. */
   async run(renew: () => Promise<void>): Promise<void> {
-    if (this.#freeCount > 0) this.#freeCount--;
-    else await new Promise<void>((resolve) => this.#waiting.add(resolve));
+    if (!this.#slots.tryAcquire()) {
+      await new Promise<void>((resolve) => this.#slots.enqueue(resolve));
+    }
     let isHeld = true;
     const release = () => {
       if (!isHeld) return;
       isHeld = false;
       host.clearTimeout(timer);
-      const [next] = this.#waiting;
-      if (this.#waiting.delete(next)) next();
-      else this.#freeCount++;
+      this.#slots.release();
     };
     const timer = host.setTimeout(release, holdMsMax);
     await renew().finally(release);

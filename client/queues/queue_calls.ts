@@ -145,7 +145,11 @@ export class QueueCalls {
         series.fail(error);
         options.failed?.(error);
       },
-      options: { signal: options.signal, endsAt: this.connection.endOf(options) + waitMs },
+      options: {
+        signal: options.signal,
+        endsAt: this.connection.endOf(options) + waitMs,
+        lane: waitMs > 0 ? "none" : "leases",
+      },
       readsText: true,
       read: async (answer) =>
         answer.status === 204
@@ -175,7 +179,14 @@ export class QueueCalls {
     });
     const path = `/v1/queues/${this.#encoded}/release`;
     const released = await this.connection
-      .send({ path, body, expects: "id", key: this.#key, isWrite: true, options })
+      .send({
+        path,
+        body,
+        expects: "id",
+        key: this.#key,
+        isWrite: true,
+        options: { ...options, lane: "leases" },
+      })
       .catch(undefinedIfLost);
     return released !== undefined;
   }
@@ -193,7 +204,7 @@ export class QueueCalls {
       expects: "id",
       key: this.#key,
       isWrite: true,
-      options,
+      options: { lane: "leases", ...options },
     }).catch((error) => {
       throw isLost(error) ? new AnkyloError("gone", error.message, error.problem) : error;
     });
@@ -306,13 +317,14 @@ export class QueueCalls {
   async #sendBatch(waiting: Addition[], backlog: Backlog): Promise<void> {
     const batch: Addition[] = [];
     const texts: string[] = [];
-    for (let length = 0; waiting.length > 0 && length < batchLengthMax;) {
-      const [next] = waiting;
+    let takenCount = 0;
+    for (let length = 0; takenCount < waiting.length && length < batchLengthMax;) {
+      const next = waiting[takenCount];
       const { signal, endsAt, marginMs } = next.options;
       const { options } = batch[0] ?? next;
       const isAlike = signal === options.signal && Math.abs(endsAt - options.endsAt) <= marginMs;
       if (!isAlike || batch.length === batchCountMax) break;
-      waiting.shift();
+      takenCount++;
       try {
         const json = await next.json;
         signal?.throwIfAborted();
@@ -326,6 +338,7 @@ export class QueueCalls {
         next.reject(error);
       }
     }
+    waiting.splice(0, takenCount);
     if (batch.length === 0) return;
     await this.#commit(batch, texts);
     backlog.ended(batch[0].options, now());

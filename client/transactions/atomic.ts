@@ -96,7 +96,8 @@ export class CommitRequest {
   /** Commits. `reads` are read before the mutations, and `moreChecks` follow the request's own. */
   send(options: Timed & { readonly label?: string }, extras: Extras = {}): Promise<Committed> {
     if (!this.#acks) return this.#send(options, extras);
-    const timed = { ...options, endsAt: this.#connection.endOf(options) };
+    // Extensions of its jobs wait for this commit.
+    const timed = { ...options, endsAt: this.#connection.endOf(options), lane: "leases" as const };
     return Delivery.commit(this.#acks, timed, () => this.#send(timed, extras));
   }
 

@@ -142,7 +142,7 @@ class EveryTurn(NodeTest):
             self.sockets.append(created)
 
         def record_attempt(call, url):
-            if call._request.is_write and not call._limits.is_background:
+            if call._request.is_write and call._limits.lane == "calls":
                 self.writes.append(call._request)
             return attempt(call, url)
 
@@ -199,7 +199,7 @@ class EveryTurn(NodeTest):
             # Everything has to end by itself, without the help of `close`.
             while others := asyncio.all_tasks() - {asyncio.current_task()}:
                 self.assertFalse((await asyncio.wait(others, timeout=PATIENCE))[1])
-            self.assertEqual(db._connection.call_slots()._free_count, 64)
+            self.assertEqual(db._connection.lanes()["calls"]._free_count, 64)
             if transport:
                 pooled = transport._pool.connections
                 self.assertTrue(all(one.is_idle() or one.is_closed() for one in pooled), pooled)

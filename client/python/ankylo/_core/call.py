@@ -13,13 +13,13 @@ from typing import Any, TypeVar
 
 from .._version import __version__
 from .clock import Instant, backoff, jitter, now
-from .connection import NO_SESSION, Connection
+from .connection import NO_SESSION, Connection, Lane
 from .errors import AnkyloError, InvalidError, UnavailableError, UnknownOutcomeError
 from .failures import classified, error_of, is_cluster_problem, kind_of, timed_out, traits_of
 from .late_responses import LateResponses
 from .redirects import exchange
 from .retry_scope import ScopedWrite
-from .runtime import HttpRequest, NetworkError, Response
+from .runtime import HttpRequest, NetworkError, Response, Semaphore
 from .wire import Json, json_bytes
 
 T = TypeVar("T")
@@ -43,8 +43,7 @@ class Limits:
     attempt_seconds: float = 1
     # Further time for each attempt, for a request that the server may hold.
     wait_seconds: float = 0
-    # Renewals and long polls neither wait for other calls nor make them wait.
-    is_background: bool = False
+    lane: Lane = "calls"
     # Is told of each failed attempt, and ends the retries by returning True.
     gives_up: Callable[[AnkyloError], bool] = lambda _: False
     # Whether it releases something, which a closed client may still do.
@@ -126,18 +125,25 @@ class Call:
         self._retry_after: float | None = None
         # Set after the first overdue attempt of a read, so that other calls need no thread.
         self._late: LateResponses | None = None
+        # The lane in which it holds a slot.
+        self._slots: Semaphore | None = None
 
     async def run(self) -> Any:
-        slots = None if self._limits.is_background else self._connection.call_slots()
+        slots = self._connection.lanes().get(self._limits.lane)
         if slots and not await slots.acquire(self._limits.deadline - now() - _RETRY_SECONDS_MIN):
             raise timed_out("The request timed out behind the client's earlier ones")
+        self._slots = slots
         try:
             return await self._retry()
         finally:
-            if slots:
-                slots.release()
+            self._release_slot()
             if self._late:
                 self._late.close()
+
+    def _release_slot(self) -> None:
+        slots, self._slots = self._slots, None
+        if slots:
+            slots.release()
 
     async def _retry(self) -> Any:
         connection = self._connection
@@ -167,6 +173,9 @@ class Call:
                 error = UnavailableError(f"The write timed out before {url} could accept it")
                 classified(error, "timeout", connection.urls)
             self._note_failure(error, url, sent)
+            # One unavailable shard must not hold up the renewals of others.
+            if self._limits.lane == "renewals":
+                self._release_slot()
             took = sent.elapsed()
             # Only contention predicts the next attempt. Otherwise another node may respond at once.
             needed = _RETRY_SECONDS_MIN + (min(1, 2 * took) if kind_of(error) == "contended" else 0)
@@ -202,7 +211,7 @@ class Call:
             self._attempt_seconds *= 2 ** (1 if error.problem else 1 / len(self._connection.urls))
             self._node_seconds *= 2
         is_stream = self._request.expects is None
-        is_read = not self._write and (is_stream or not self._limits.is_background)
+        is_read = not self._write and (is_stream or self._limits.lane == "calls")
         if is_read and kind_of(error) == "timeout" and not error.problem:
             self._late = self._late or LateResponses(self._connection.runtime)
 

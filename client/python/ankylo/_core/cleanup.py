@@ -26,7 +26,7 @@ async def clean_up(
     """Start steps that no cancellation ends. What they cannot release in time expires."""
 
     async def run() -> None:
-        limits = Limits(now() + seconds, is_background=True, is_cleanup=True)
+        limits = Limits(now() + seconds, lane="leases", is_cleanup=True)
         for step in steps:
             with suppress(AnkyloError):
                 await step(limits)

@@ -1,5 +1,6 @@
 """Builds and sends one atomic commit."""
 
+import dataclasses
 import warnings
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
@@ -75,6 +76,9 @@ class Commit:
     async def send(self, limits: Limits, more_checks: Sequence[Json] = ()) -> CommitResult:
         self.require_open()
         self.is_ended = True
+        if self.acks:
+            # The renewals of its jobs wait for this commit.
+            limits = dataclasses.replace(limits, lane="leases")
         body = present(checks=[*self.checks, *more_checks], mutations=self.mutations)
         request = Request("POST", "/v1/txn", "versionstamp", body, is_write=bool(self.mutations))
         try:

@@ -5,7 +5,7 @@ import logging
 import re
 import threading
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Protocol
+from typing import Literal, Protocol
 
 from .clock import Duration, now, seconds
 from .errors import DeniedError, InvalidError
@@ -19,8 +19,11 @@ logger = logging.getLogger("ankylo")
 
 NO_SESSION = "0" * 20
 _URL = re.compile(r"(?i)https?://([\w.-]+|\[[\da-f:.]+\])(:(?P<port>[1-9]\d*))?(/[^?#@;\s]*)?")
+# The queue in which a request waits. Requests in different lanes do not delay each other.
+# "leases" is for those that end a running lease. Watches, long polls and workers use "none".
+Lane = Literal["calls", "leases", "renewals", "none"]
 # Bounds the sockets of a program that starts thousands of calls at once.
-_CALL_COUNT_MAX = 64
+_IN_FLIGHT_COUNTS_MAX: dict[Lane, int] = {"calls": 64, "leases": 64, "renewals": 128}
 _CLOSE_SECONDS_MAX = 5
 
 
@@ -42,7 +45,9 @@ class Connection:
         self.timeout = seconds(timeout, 0.001)
         self.primary_only = len(self.urls) > 1
         self.session = NO_SESSION
-        self.call_slots = per_process(lambda: Semaphore(runtime, _CALL_COUNT_MAX))
+        self.lanes = per_process(
+            lambda: {lane: Semaphore(runtime, size) for lane, size in _IN_FLIGHT_COUNTS_MAX.items()}
+        )
         self.codec = Codec()
         self.activities = per_process(set[Activity])
         self._cleanups = per_process(set[Event])

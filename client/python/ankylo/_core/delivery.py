@@ -154,7 +154,7 @@ class Take:
         query = {"for": duration_text(lease), "wait": duration_text(wait), "limit": 1}
         path = path_of("queue", queue, "take", **query)
         deadline, longest = connection.deadline() + wait, wait + _TAKE_PATIENCE_SECONDS
-        limits = Limits(deadline, wait_seconds=longest, is_background=True, gives_up=self._gives_up)
+        limits = Limits(deadline, wait_seconds=longest, lane="none", gives_up=self._gives_up)
         taken = await send(connection, Request("POST", path, "items", prefer=self._tag), limits)
         for item in taken["items"]:
             delivery = Delivery(connection, queue, item["id"], lease, self._sent)

@@ -51,6 +51,8 @@ async def send_raw(
         fields.setdefault("content-type", content_type)
     connection.runtime.require_open()
     limits = Limits(connection.deadline() + seconds(wait), wait_seconds=seconds(wait))
+    if limits.wait_seconds:
+        limits.lane = "none"
     token = await connection.token(limits.deadline)
     return await _RawCall(connection, request, limits, token).run()
 

@@ -115,7 +115,7 @@ class Renewal:
         sent = Instant()
         # Attempts are short, so that a frozen node leaves time for the others.
         attempt = min(1, max(0.25, self._ttl / 10, 2 * self._latency))
-        await self._renew(Limits(now() + timeout, attempt, is_background=True, gives_up=gives_up))
+        await self._renew(Limits(now() + timeout, attempt, lane="renewals", gives_up=gives_up))
         self._since, self._latency, self._failure = sent, sent.elapsed(), None
 
 

@@ -20,6 +20,7 @@ from .clock import Duration, backoff, now, seconds_or_forever
 from .connection import Connection
 from .errors import InvalidError
 from .failures import FaultTolerance, error_of, timed_out, traits_of
+from .lines import LineBuffer
 from .runtime import Event, NetworkError, Response
 from .values import Codec, value_of
 from .wire import Json, filled, flag, name_of, path_of, text
@@ -88,7 +89,7 @@ class _Reader:
         """Read one stream to its end."""
         request = Request("GET", path_of("watch", **self._query), None)
         deadline = self._connection.deadline()
-        limits = Limits(deadline, is_background=True, gives_up=lambda _: self.closed.is_set)
+        limits = Limits(deadline, lane="none", gives_up=lambda _: self.closed.is_set)
         url, response = await send(self._connection, request, limits)
         self._response = response
         tolerance.reset()
@@ -103,10 +104,17 @@ class _Reader:
 
     async def _read(self, response: Response) -> None:
         """Only a commit's last event has an ID. One that is cut off arrives whole next time."""
-        rest, changes = b"", []
+        lines, changes = LineBuffer(), []
+        fields: list[bytes] = []
         while await self._has_space() and (chunk := await response.read(_SILENCE_SECONDS_MAX)):
             self._offset += len(chunk)
-            *blocks, rest = (rest + chunk).split(b"\n\n")
+            blocks = []
+            for line in lines.push(chunk):
+                if line:
+                    fields.append(line)
+                else:
+                    blocks.append(b"\n".join(fields))
+                    fields.clear()
             for match in filter(None, map(_EVENT.search, blocks)):
                 event = {**json.loads(match[3]), "type": match[1].decode()}
                 if event["type"] == "reset":

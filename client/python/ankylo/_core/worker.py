@@ -343,7 +343,7 @@ class Worker:
     async def _probe(self, delivery: Delivery) -> AnkyloError | None:
         """Decide an ambiguous failure: it is the job's own unless the next request fails too."""
         try:
-            await delivery.extend(Limits(now() + 1, is_background=True))
+            await delivery.extend(Limits(now() + 1, lane="none"))
         except AnkyloError as error:
             if traits_of(error).remedy != "none":
                 return error
@@ -355,7 +355,7 @@ class Worker:
         tolerance = FaultTolerance(self._connection.timeout)
         while not delivery.is_settled:
             timeout = _ABORT_SECONDS if self._aborted.is_set else min(max(10, self._lease), 60)
-            limits = Limits(now() + timeout, is_background=True, is_cleanup=True)
+            limits = Limits(now() + timeout, lane="none", is_cleanup=True)
             limits.gives_up = lambda _: now() > self._abort_deadline
             try:
                 if release:
