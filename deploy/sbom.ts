@@ -33,7 +33,6 @@ const nodePackages = [
   "@rgrove/parse-xml",
   "aws4fetch",
   "cli-progress",
-  "cli-table3",
   "commander",
   "croner",
   "csv-parse",
@@ -41,6 +40,7 @@ const nodePackages = [
   "htm",
   "msgpackr",
   "reflect-metadata",
+  "string-width",
   "uplot",
 ];
 

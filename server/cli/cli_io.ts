@@ -5,7 +5,6 @@
  */
 import process from "node:process";
 import { resolve } from "node:path";
-import { CliError } from "./support/cli_error.ts";
 
 /** A stream for progress bars. */
 export interface TerminalStream {
@@ -99,35 +98,4 @@ function listVariables(): readonly string[] | undefined {
   };
   if (isGranted()) return Object.keys(Deno.env.toObject());
   return isGranted("ANKYLO_ANY_NAME") ? undefined : [];
-}
-
-/** The longest accepted line: the largest value as base64, and some room. */
-const lineLengthMax = 67_108_864;
-
-/**
- * Yields the lines of a stream without their line breaks. The last line needs none.
- *
- * @throws {CliError} for a line that is too long, and for bytes that are not UTF-8.
- */
-export async function* readLines(stream: ReadableStream<Uint8Array>): AsyncGenerator<string> {
-  const decoder = new TextDecoder("utf-8", { fatal: true });
-  let rest = "";
-  for await (const chunk of stream) {
-    const lines = (rest + decode(decoder, chunk)).split("\n");
-    rest = lines.pop() ?? "";
-    if (rest.length > lineLengthMax) {
-      throw new CliError("invalid_line", `Input line exceeds ${lineLengthMax} characters`);
-    }
-    yield* lines;
-  }
-  rest += decode(decoder);
-  if (rest !== "") yield rest;
-}
-
-function decode(decoder: TextDecoder, chunk?: Uint8Array): string {
-  try {
-    return chunk === undefined ? decoder.decode() : decoder.decode(chunk, { stream: true });
-  } catch (error) {
-    throw new CliError("invalid_line", "Input is not UTF-8", { cause: error });
-  }
 }

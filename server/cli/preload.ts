@@ -4,7 +4,7 @@
  *
  * @module
  */
-import "cli-table3";
+import "string-width";
 import "./cluster/serve_run.ts";
 import "./run.ts";
 import "./support/progress.ts";

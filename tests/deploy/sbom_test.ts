@@ -26,15 +26,15 @@ Deno.test("billOfMaterials() has Deno and each package of the lock, with its has
     `deno@${Deno.version.deno}`,
     ...Object.keys(lock.npm),
   ]);
-  const id = "@colors/colors@1.5.0";
+  const id = "@colors/colors@1.6.0";
   const content = Uint8Array.fromBase64(lock.npm[id].integrity.slice("sha512-".length)).toHex();
   deepEqual(component("@colors/colors"), {
     type: "library",
     "bom-ref": id,
     name: "@colors/colors",
-    version: "1.5.0",
-    purl: "pkg:npm/%40colors/colors@1.5.0",
-    scope: "optional",
+    version: "1.6.0",
+    purl: "pkg:npm/%40colors/colors@1.6.0",
+    scope: "excluded",
     hashes: [{ alg: "SHA-512", content }],
   });
   match(component("string_decoder")?.purl ?? "", /^pkg:npm\/string_decoder@[\d.]+$/);
@@ -72,8 +72,10 @@ Deno.test("billOfMaterials() requires the packages that the source imports, and 
     equal(scope === "required", imported.has(specifier), specifier);
   }
   deepEqual(
-    ["string-width", "pure-rand", "playwright-core"].map((name) => component(name)?.scope),
-    ["required", "excluded", "excluded"],
+    ["emoji-regex", "msgpackr-extract", "pure-rand", "playwright-core"].map((name) =>
+      component(name)?.scope
+    ),
+    ["required", "optional", "excluded", "excluded"],
   );
 });
 

@@ -25,7 +25,8 @@ import { CliError, exitCodes } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { type KeyFormOptions, prefixText, queryOf } from "../support/key_argument.ts";
-import { counted, grouped, printJson, printTable, visible } from "../support/output.ts";
+import { counted, grouped, jsonLine, printJson, printTable, visible } from "../support/output.ts";
+import { printInPieces } from "../support/piece_writer.ts";
 import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { rangeClientOf, type ServerVerbOptions } from "../support/verb_options.ts";
@@ -318,15 +319,19 @@ async function showDifferences(
   const isJson = options.output === "json";
   if (isJson && options.diff !== true) return;
   const rows: string[][] = [];
-  for await (const { kind, keyBase64, then, now } of differencesIn(path)) {
-    if (isJson) {
-      const conflict = taken.has(keyBase64) && { notUnique: true };
-      await printJson(io, { change: kind, ...keyDetails(atob(keyBase64)), then, now, ...conflict });
-    } else if (
-      rows.push([changeTexts[kind], shownKey({ keyBase64 }), then ?? "", now ?? ""]) ===
-        shownCountMax
-    ) break;
-  }
+  await printInPieces(io, async (print) => {
+    for await (const { kind, keyBase64, then, now } of differencesIn(path)) {
+      if (isJson) {
+        const conflict = taken.has(keyBase64) && { notUnique: true };
+        await print(
+          jsonLine({ change: kind, ...keyDetails(atob(keyBase64)), then, now, ...conflict }),
+        );
+      } else if (
+        rows.push([changeTexts[kind], shownKey({ keyBase64 }), then ?? "", now ?? ""]) ===
+          shownCountMax
+      ) break;
+    }
+  });
   if (isJson) return;
   if (rows.length > 0) {
     await printTable(io, ["change", "key", `${origin} version`, "current version"], rows);

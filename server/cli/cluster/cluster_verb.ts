@@ -11,6 +11,7 @@ import { fileURLToPath } from "node:url";
 import { ignoring, SystemClock } from "../../../storage/env/mod.ts";
 import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
+import { readLines } from "../support/read_lines.ts";
 import type { LocalSetup } from "../setup/local_cluster.ts";
 import { shellWord } from "../support/output.ts";
 import { onSignals } from "../support/signals.ts";
@@ -165,11 +166,7 @@ function startNode(
 async function whenReady(name: string, child: Deno.ChildProcess): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const read = async () => {
-    let text = "";
-    for await (const chunk of child.stdout.pipeThrough(new TextDecoderStream())) {
-      text += chunk;
-      if (/^ready\b/m.test(text)) resolve();
-    }
+    for await (const line of readLines(child.stdout)) if (/^ready\b/.test(line)) resolve();
     reject(new CliError("node_failed", `${name} exited during startup`));
   };
   read().catch(reject);

@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { LineBuffer } from "../../../client/transport.ts";
 import { setTimeout as delay } from "node:timers/promises";
 import { backoffMs } from "../support/backoff.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
@@ -160,12 +161,9 @@ export class EtcdGateway {
       const response = await this.#post("watch", { create_request: request }, { token, stop });
       if (!response.ok) throw this.#refusalOf(response.status, await response.text());
       const decoder = new TextDecoder();
-      let rest = "";
+      const buffer = new LineBuffer();
       for await (const bytes of response.body ?? []) {
-        const lines = decoder.decode(bytes, { stream: true }).split("\n");
-        lines[0] = rest + lines[0];
-        rest = lines.pop() ?? "";
-        for (const line of lines) {
+        for (const line of buffer.push(decoder.decode(bytes, { stream: true }))) {
           const { result } = JSON.parse(line);
           if (result === undefined) throw this.#refusalOf(503, line);
           if (Number(result.compact_revision) > 0) throw compactedError();
@@ -176,7 +174,7 @@ export class EtcdGateway {
         }
       }
       // etcd does not end the line of its final error.
-      if (rest.startsWith('{"error"')) throw this.#refusalOf(503, rest);
+      if (buffer.rest.startsWith('{"error"')) throw this.#refusalOf(503, buffer.rest);
       throw new Error("the watch ended");
     } catch (error) {
       const failure = this.#failureOf(error);

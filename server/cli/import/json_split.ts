@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { LineBuffer } from "../../../client/transport.ts";
 import { JsonScanner } from "../../../storage/env/mod.ts";
 import { exceeds, lineError, sizeError } from "./input_error.ts";
 
@@ -26,27 +27,28 @@ export interface Splitter {
 export class LineSplitter implements Splitter {
   readonly #separator: string;
   readonly #sizeBytesMax: number;
-  #rest = "";
+  readonly #buffer: LineBuffer;
   #line = 1;
 
-  constructor(separator: string, sizeBytesMax: number) {
+  constructor(separator: "\n" | "\r", sizeBytesMax: number) {
+    this.#buffer = new LineBuffer(separator);
     this.#separator = separator;
     this.#sizeBytesMax = sizeBytesMax;
   }
 
   push(text: string, records: RecordText[]): void {
-    const lines = text.split(this.#separator);
-    lines[0] = this.#rest + lines[0];
-    this.#rest = lines.pop() ?? "";
+    const lines = this.#buffer.push(text);
     for (const text of lines) {
       if (exceeds(text, this.#sizeBytesMax)) throw sizeError(this.#line, this.#sizeBytesMax);
       records.push({ text, line: this.#line++ });
     }
-    if (this.#rest.length > this.#sizeBytesMax) throw sizeError(this.#line, this.#sizeBytesMax);
+    if (this.#buffer.rest.length > this.#sizeBytesMax) {
+      throw sizeError(this.#line, this.#sizeBytesMax);
+    }
   }
 
   end(records: RecordText[]): void {
-    if (this.#rest !== "") this.push(this.#separator, records);
+    if (this.#buffer.rest !== "") this.push(this.#separator, records);
   }
 }
 

@@ -9,6 +9,7 @@ import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownKey, shownValue } from "../support/entry_text.ts";
 import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
 import { printJson, printTable } from "../support/output.ts";
+import { printInPieces } from "../support/piece_writer.ts";
 import { streamWarner } from "../support/stream_warnings.ts";
 import { type CountedRange, countRange, readRange } from "../support/range_reads.ts";
 import {
@@ -51,8 +52,6 @@ interface ListedEntry extends EntryFields {
   readonly versionstamp: string;
   readonly expiresAt?: string | null;
 }
-
-const encoder = new TextEncoder();
 
 export function defineList(list: Command, io: CliIo): void {
   withListOptions(list)
@@ -200,11 +199,12 @@ export async function runList(
     const lines = client.lines(path);
     if (options.output === "json") return await printPage(io, lines);
     const warn = streamWarner(io);
-    for await (const line of lines) {
-      warn(line);
-      await io.write(encoder.encode(line + "\n"));
-    }
-    return;
+    return await printInPieces(io, async (print) => {
+      for await (const line of lines) {
+        warn(line);
+        await print(line + "\n");
+      }
+    });
   }
   const page = await readRange(io, client, path);
   if (options.output === "json") return await printJson(io, page);
@@ -235,10 +235,12 @@ async function printPage(io: CliIo, lines: AsyncIterable<string>): Promise<void>
   const head = '{"entries":[';
   const warn = streamWarner(io);
   let count = 0;
-  for await (const line of lines) {
-    warn(line);
-    await io.write(encoder.encode((count++ === 0 ? head : ",\n") + line));
-  }
+  await printInPieces(io, async (print) => {
+    for await (const line of lines) {
+      warn(line);
+      await print((count++ === 0 ? head : ",\n") + line);
+    }
+  });
   await io.write(`${count === 0 ? head : ""}],"cursor":null}\n`);
 }
 

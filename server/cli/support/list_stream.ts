@@ -8,7 +8,7 @@
  */
 import { SilenceError } from "../../../client/transport.ts";
 import { CliError, oneLine } from "./cli_error.ts";
-import { readLines } from "../cli_io.ts";
+import { readLines } from "./read_lines.ts";
 import type { WithQuery } from "./api_paths.ts";
 
 /** The nodes that can serve a list. */

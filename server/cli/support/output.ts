@@ -6,6 +6,7 @@
 import { styleText } from "node:util";
 import { isRawNumber } from "../../wire/exact_json.ts";
 import type { CliIo } from "../cli_io.ts";
+import { printInPieces } from "./piece_writer.ts";
 import type { WriterNames } from "../../node/mod.ts";
 
 /** The form of a verb's output. */
@@ -13,7 +14,11 @@ export type OutputForm = "table" | "json";
 
 /** Prints a value as one line of JSON. */
 export async function printJson(io: CliIo, value: unknown): Promise<void> {
-  await io.write(JSON.stringify(value) + "\n");
+  await io.write(jsonLine(value));
+}
+
+export function jsonLine(value: unknown): string {
+  return JSON.stringify(value) + "\n";
 }
 
 /** Prints a table. */
@@ -22,14 +27,31 @@ export async function printTable(
   head: readonly string[],
   rows: readonly (readonly string[])[],
 ): Promise<void> {
-  const { default: Table } = await import("cli-table3");
-  const isColored = hasColor(io);
-  const table = new Table({
-    head: head.map((text) => isColored ? styleText("bold", text, { validateStream: false }) : text),
-    style: { head: [], border: [], compact: true },
+  const { default: widthOf } = await import("string-width");
+  const [headCells, ...rowCells] = [head, ...rows].map((row) =>
+    row.map(visible).map((text) => ({ text, width: widthOf(text) }))
+  );
+  const widths = headCells.map(({ width }, at) =>
+    rowCells.reduce((widest, row) => Math.max(widest, row[at]?.width ?? 0), width)
+  );
+  const border = ([left, middle, right]: string): string =>
+    `${left}${widths.map((width) => "─".repeat(width + 2)).join(middle)}${right}\n`;
+  const line = (cells: typeof headCells): string => {
+    const padded = widths.map((columnWidth, at) => {
+      const { text = "", width = 0 } = cells[at] ?? {};
+      return text + " ".repeat(columnWidth - width);
+    });
+    return `│ ${padded.join(" │ ")} │\n`;
+  };
+  const bold = ({ text, width }: typeof headCells[number]): typeof headCells[number] => (
+    { text: styleText("bold", text, { validateStream: false }), width }
+  );
+  await printInPieces(io, async (print) => {
+    await print(border("┌┬┐") + line(hasColor(io) ? headCells.map(bold) : headCells));
+    if (rows.length > 0) await print(border("├┼┤"));
+    for (const cells of rowCells) await print(line(cells));
+    await print(border("└┴┘"));
   });
-  for (const row of rows) table.push(row.map(visible));
-  await io.write(table.toString() + "\n");
 }
 
 /** Prints named values, one per row. */

@@ -9,7 +9,8 @@ import type { CliIo } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";
 import { localTimeText } from "../support/moment_argument.ts";
-import { counted, grouped, printJson, printTable, visible } from "../support/output.ts";
+import { counted, grouped, jsonLine, printJson, printTable, visible } from "../support/output.ts";
+import { printInPieces } from "../support/piece_writer.ts";
 import type { Outcome, SkipReason } from "./key_replay.ts";
 import type { Ledger, PlannedKey } from "./ledger.ts";
 import type { UndoPlan } from "./plan.ts";
@@ -67,9 +68,11 @@ export async function printPreview(io: CliIo, { ledger, source }: UndoPlan): Pro
 
 /** Lists every skipped key. */
 export async function printSkipped(io: CliIo, ledger: Ledger): Promise<void> {
-  for (const { key, outcome } of ledger.keys(skipReasons)) {
-    await io.write(`skipped ${keyText(key)}: ${skipTexts[outcome as SkipReason]}\n`);
-  }
+  await printInPieces(io, async (print) => {
+    for (const { key, outcome } of ledger.keys(skipReasons)) {
+      await print(`skipped ${keyText(key)}: ${skipTexts[outcome as SkipReason]}\n`);
+    }
+  });
 }
 
 /** Prints a line for each key that is pending or skipped, and then the totals. */
@@ -78,12 +81,16 @@ export async function printJsonReport(
   { ledger, source }: UndoPlan,
   more: { readonly partialTransactions: number; readonly undoCommand?: string },
 ): Promise<void> {
-  for (const planned of ledger.keys(["pending", ...skipReasons])) {
-    const { key, outcome, target, current } = planned;
-    const [then, now] = [target, current].map((one) => one ? versionstampText(one.version) : null);
-    const details = outcome === "pending" ? { then, now } : { reason: outcome };
-    await printJson(io, { action: actionOf(planned), ...keyDetails(key), ...details });
-  }
+  await printInPieces(io, async (print) => {
+    for (const planned of ledger.keys(["pending", ...skipReasons])) {
+      const { key, outcome, target, current } = planned;
+      const [then, now] = [target, current].map((one) =>
+        one ? versionstampText(one.version) : null
+      );
+      const details = outcome === "pending" ? { then, now } : { reason: outcome };
+      await print(jsonLine({ action: actionOf(planned), ...keyDetails(key), ...details }));
+    }
+  });
   const counts = ledger.counts();
   const { pending = 0, reverted = 0, unchanged = 0, expired = 0 } = counts;
   const totals = { pending, reverted, skipped: skippedCount(counts), unchanged, expired };

@@ -1,5 +1,6 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { givenPath, processIo, readInput, readLines } from "../../../server/cli/cli_io.ts";
+import { givenPath, processIo, readInput } from "../../../server/cli/cli_io.ts";
+import { readLines } from "../../../server/cli/support/read_lines.ts";
 import { fakeIo } from "./harness.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 import * as fc from "../../support/fast_check.ts";

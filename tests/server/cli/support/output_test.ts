@@ -83,3 +83,27 @@ for (const isTerminal of [true, false]) {
     else equal(stderr, "");
   });
 }
+
+Deno.test("printTable() aligns wide characters, and draws a table without rows", async () => {
+  const { io, outcome } = fakeIo();
+  await printTable(io, ["a", "bb"], [["日本", ""], ["e\u0301", "x\n"]]);
+  await printTable(io, ["a"], []);
+  deepEqual(outcome(0).stdout.split("\n"), [
+    "┌──────┬────────┐",
+    "│ a    │ bb     │",
+    "├──────┼────────┤",
+    "│ 日本 │        │",
+    "│ e\u0301    │ x\\u{a} │",
+    "└──────┴────────┘",
+    "┌───┐",
+    "│ a │",
+    "└───┘",
+    "",
+  ]);
+});
+
+Deno.test("printTable() prints more rows than a call can have arguments", async () => {
+  const { io, outcome } = fakeIo();
+  await printTable(io, ["a"], Array(150_000).fill([""]));
+  equal(outcome(0).stdout.split("\n").length, 150_005);
+});
