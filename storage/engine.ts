@@ -46,6 +46,8 @@ import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts"
 import { invariant, type JobState, JobTracker, Semaphore, Slices, type Steps } from "./env/mod.ts";
 import { isSyncFailure, StorageError } from "./model/errors.ts";
 import { flushOnce } from "./lsm/flush_job.ts";
+import { flushBacklog, isSpillDue, spill, spillOnce } from "./lsm/spill.ts";
+import type { WorkspaceTurn } from "./memtable/workspace.ts";
 import { type Horizons, indexSpace } from "./model/key_space.ts";
 import { type Lifecycle, repeated } from "./model/lifecycle.ts";
 import type { ReadPolicy } from "./cache/read_policy.ts";
@@ -95,6 +97,10 @@ import { withBlockTally } from "./model/block_tally.ts";
 
 /** The part of the thread that `scrub` takes. */
 const scrubShare = 0.2;
+
+/** The data that the commands of all trees together may process without a turn in the workspace. */
+const sharedCommandBytes = 64 * 1_048_576;
+const commandBytesMin = 1_048_576;
 
 /** A value that was found. */
 export interface FoundValue {
@@ -298,6 +304,35 @@ export class Engine {
     this.#memtables.resume();
   }
 
+  /** Returns whether the entry that is being applied has so many writes in memory that it should `spill`. */
+  isSpillDue(): boolean {
+    return isSpillDue(this.#tree, this.#flushLane);
+  }
+
+  /**
+   * Moves the writes of the suspended entry to disk. Until that is done, the entry may be resumed only to `retract` it.
+   *
+   * @throws {StorageError} `disk_full`, `io` if flushes fail and the entry cannot go on in memory; `closed`.
+   */
+  spill(): Promise<void> {
+    return spill(this.#tree, this.#flushLane);
+  }
+
+  /** Queues for the thread's workspace, if a command has processed enough bytes to need it. */
+  enterWorkspace(commandBytes: number): WorkspaceTurn | undefined {
+    const { workspace, treeCount } = this.#tree.memory;
+    const isLarge = commandBytes >= Math.max(commandBytesMin, sharedCommandBytes / treeCount);
+    return isLarge ? workspace.enter() : undefined;
+  }
+
+  /**
+   * Returns a promise while flushes are so far behind that even an admitted entry must wait; ask again after it.
+   * Admission alone does not bound memory, because any number of admitted entries may still be unapplied.
+   */
+  flushBacklog(): Promise<void> | undefined {
+    return flushBacklog(this.#tree, this.#flushLane);
+  }
+
   /** Ends an applied entry. @param state Kept: not to be changed. @throws {StorageError} `closed`. */
   commit(state: AppliedState): void {
     this.#lifecycle.check();
@@ -310,7 +345,11 @@ export class Engine {
    * again from its start.
    */
   retract(): void {
-    if (this.#closing === undefined) this.#memtables.retract();
+    if (this.#closing !== undefined) return;
+    if (this.#memtables.entrySpillCount > 0) this.#files.stage([]);
+    this.#memtables.retract();
+    // A spill or a repair may wait for this entry.
+    this.#lifecycle.notify();
   }
 
   /**
@@ -383,12 +422,13 @@ export class Engine {
 
   #search(key: string, version: number): OrMiss<FoundEntry | undefined> {
     this.#lifecycle.check();
-    let found = this.#memtables.active.get(key, this.#visible(version));
+    const visible = this.#visible(version);
+    let found = this.#memtables.active.get(key, visible);
     for (const { memtable } of this.#memtables.frozen) {
       if (found !== undefined) return found;
       found = memtable.get(key, version);
     }
-    return found ?? searchTables(this.#files.current, key, version);
+    return found ?? searchTables(this.#files.readable, key, visible);
   }
 
   /**
@@ -517,7 +557,7 @@ export class Engine {
       live: this.cursor({ start, end, version, pauseAfterCount: passedCountMax }),
       memtables,
       runs: () =>
-        runsInside(this.#files.current, range)
+        runsInside(this.#files.readable, range)
           .map(({ tables }) => tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax))),
     });
   }
@@ -542,7 +582,7 @@ export class Engine {
     this.#lifecycle.check();
     let sizeBytes = 0;
     for (const one of this.#memtables.all) sizeBytes += one.bytesBetween(range.start, range.end);
-    for (const { tables } of runsInside(this.#files.current, range)) {
+    for (const { tables } of runsInside(this.#files.readable, range)) {
       for (const table of tables) sizeBytes += bytesInTable(table, range);
     }
     return Math.round(sizeBytes);
@@ -834,7 +874,7 @@ export class Engine {
   }
 
   async #flushOnce(): Promise<boolean> {
-    if (!await flushOnce(this.#tree)) return false;
+    if (!await flushOnce(this.#tree) && !await spillOnce(this.#tree)) return false;
     this.#compactor.tablesChanged();
     this.#compactionLane.wake();
     return true;
@@ -847,12 +887,7 @@ export class Engine {
       const outcome = await repairTables({
         tree: this.#tree,
         merger: this.#compactor.merger,
-        settle: async () => {
-          await this.flush();
-          this.#compactor.makeHaste();
-          await Promise.all(this.#lanes.map((lane) => lane.pause()));
-          this.#lifecycle.check();
-        },
+        settle: () => this.#settle(),
         release: () => this.#flushLane.resume({ isCleared: false }),
       }, ask);
       // If nothing was replaced, all that a merge could not read is right again.
@@ -870,6 +905,22 @@ export class Engine {
     }
   }
 
+  /** Flushes, and pauses the lanes at a time when no table is staged: a repair's tables must be older than those. */
+  async #settle(): Promise<void> {
+    for (;;) {
+      await this.flush();
+      this.#compactor.makeHaste();
+      await Promise.all(this.#lanes.map((lane) => lane.pause()));
+      this.#lifecycle.check();
+      if (this.#files.staged.length === 0) return;
+      this.#flushLane.resume({ isCleared: false });
+      while (this.#memtables.entrySpillCount > 0) {
+        await this.#lifecycle.progress;
+        this.#lifecycle.check();
+      }
+    }
+  }
+
   /** Installs a change that makes the tree another one, while nothing else works on it. */
   async #replaceBy(makeChange: () => TreeChange): Promise<void> {
     let isCleared = false;
@@ -882,6 +933,7 @@ export class Engine {
       const { applied } = change;
       invariant(applied !== undefined, "A tree that is replaced has a state");
       const onInForce = () => {
+        this.#files.stage([]);
         this.#memtables.replace(applied);
         this.#compactor.tablesChanged();
         isCleared = true;

@@ -6,8 +6,8 @@
  * again after a while. The same holds if it meets damage in the middle of an entry: it takes back what it
  * has done of it.
  *
- * A long entry is applied in time slices. It counts as applied only after the last one, and is rolled back if the
- * group is paused or stopped before.
+ * A long entry is applied in slices, between which the machine may wait for its disk. It counts as applied only after
+ * the last one, and is rolled back if the group is paused or stopped before.
  *
  * The loop waits for the disk (`read_ahead.ts`) only between entries or slices, never while writes are visible.
  *
@@ -18,24 +18,19 @@
  *
  * @module
  */
-import {
-  buggify,
-  invariant,
-  noteRequest,
-  Slices,
-  type Steps,
-  type Timer,
-} from "../../storage/env/mod.ts";
-import { isCorruption, StorageError } from "../../storage/log/mod.ts";
+import { buggify, invariant, noteRequest, Slices, type Timer } from "../../storage/env/mod.ts";
+import { StorageError } from "../../storage/log/mod.ts";
 import type { Entry } from "../raft/types.ts";
+import { ApplyTurns } from "./apply_turns.ts";
 import type { GroupProposals } from "./proposals.ts";
 import { ApplyReadAhead } from "./read_ahead.ts";
 import type { GroupReads } from "./reads.ts";
 import type { GroupState } from "./state.ts";
+import type { ApplySlices } from "./state_machine.ts";
 
 /** Parts with callers that wait for entries. */
 export interface Waiting<Result> {
-  readonly proposals: Pick<GroupProposals<Result>, "own" | "applied" | "passed">;
+  readonly proposals: Pick<GroupProposals<Result>, "own" | "awaits" | "applied" | "passed">;
   readonly reads: Pick<GroupReads, "applied">;
 }
 
@@ -43,6 +38,7 @@ export class GroupApply<Result> {
   readonly #group: GroupState<Result>;
   readonly #waiting: Waiting<Result>;
   readonly #ahead: ApplyReadAhead<Result>;
+  readonly #turns: ApplyTurns;
   /** A promise is waited for: of the machine, or of others on this thread. */
   #isWaiting = false;
   #isAdmitted = false;
@@ -51,7 +47,7 @@ export class GroupApply<Result> {
   #retryTimer: Timer | undefined;
   #onPaused: (() => void) | undefined;
   /** The entry that waits for its next slice. */
-  #suspended: { readonly entry: Entry; readonly slices: Steps<Result[]> } | undefined;
+  #suspended: { readonly entry: Entry; readonly slices: ApplySlices<Result[]> } | undefined;
   /** The time slice of this run, from its first use. */
   #slice: Slices | undefined;
   /** The refusal of the machine; undefined while it takes entries. */
@@ -63,6 +59,7 @@ export class GroupApply<Result> {
     this.#group = group;
     this.#waiting = waiting;
     this.#ahead = new ApplyReadAhead(group);
+    this.#turns = ApplyTurns.of(group.clock);
   }
 
   /** Applies entries until there are none, the machine refuses, or others on this thread are due. */
@@ -70,6 +67,16 @@ export class GroupApply<Result> {
     if (this.#isStopped || this.#isPaused || this.#retryTimer !== undefined) return;
     this.#ahead.extend();
     if (this.#isWaiting) return;
+    const { machine, node, clock } = this.#group;
+    if (machine.appliedIndex >= node.commitIndex) return;
+    const { pause } = this.#turns;
+    if (pause !== undefined) return this.#waitFor(pause, this.#isAdmitted);
+    const startMs = clock.monotonicMs();
+    this.#runSlice();
+    this.#turns.charge(clock.monotonicMs() - startMs);
+  }
+
+  #runSlice(): void {
     const { machine, node, clock } = this.#group;
     const { proposals } = this.#waiting;
     this.#slice = undefined;
@@ -158,8 +165,8 @@ export class GroupApply<Result> {
     return loading === undefined;
   }
 
-  /** Returns false if the entry needs another slice, or if the machine has met damage and applied none of it. */
-  #applyOne(entry: Entry, slices?: Steps<Result[]>): boolean {
+  /** Returns false if the entry needs another slice, or if the machine has failed and applied none of it. */
+  #applyOne(entry: Entry, slices?: ApplySlices<Result[]>): boolean {
     const { machine, node, clock } = this.#group;
     const { index, term, kind, payload } = entry;
     invariant(index === machine.appliedIndex + 1, () => `${index} follows ${machine.appliedIndex}`);
@@ -169,20 +176,20 @@ export class GroupApply<Result> {
     if (kind === "command") {
       noteRequest(clock);
       try {
-        slices ??= machine.applyInSlices?.(
-          entry,
-          () => this.#isSliceOver() || buggify("apply_interrupted"),
-        );
-        results = slices === undefined
-          ? machine.apply({ index, term, payload })
-          : slices.next().value;
-        if (slices !== undefined && results === undefined) {
+        slices ??= machine.applyInSlices?.(entry, {
+          isSliceOver: () => this.#isSliceOver() || buggify("apply_interrupted"),
+          wantsResults: this.#waiting.proposals.awaits(entry),
+        });
+        const step = slices?.next();
+        if (slices !== undefined && step?.done !== true) {
           this.#suspended = { entry, slices };
-          this.#waitFor(clock.yield(), false);
+          // Groups that wake each other must not keep the thread among themselves.
+          this.#waitFor(step?.value?.then(() => clock.yield()) ?? clock.yield(), false);
           return false;
         }
+        results = step?.done ? step.value : machine.apply({ index, term, payload });
       } catch (error) {
-        if (!isCorruption(error)) throw error;
+        if (!isRefusal(error)) throw error;
         this.#pauseAfter(error);
         return false;
       }
@@ -235,9 +242,7 @@ export class GroupApply<Result> {
   #refused(error: unknown): void {
     // The machine of a closed group is closed too, which ends a stalled admission.
     if (this.#isStopped) return;
-    const isKnown = error instanceof StorageError &&
-      (error.code === "disk_full" || error.code === "io" || error.code === "corruption");
-    if (isKnown) return this.#pauseAfter(error);
+    if (isRefusal(error)) return this.#pauseAfter(error);
     this.#isStopped = true;
     this.#group.crash(error);
   }
@@ -255,4 +260,10 @@ export class GroupApply<Result> {
       this.#group.run();
     });
   }
+}
+
+/** Returns whether an error of the machine only delays an entry. */
+function isRefusal(error: unknown): error is StorageError {
+  return error instanceof StorageError &&
+    (error.code === "disk_full" || error.code === "io" || error.code === "corruption");
 }

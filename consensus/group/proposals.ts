@@ -193,6 +193,11 @@ export class GroupProposals<Result> {
     return isOwn ? entry : undefined;
   }
 
+  /** Returns whether proposals wait for the results of an entry. */
+  awaits({ index, term }: EntryId): boolean {
+    return this.#inFlight.some(({ entry }) => entry?.index === index && entry.term === term);
+  }
+
   /** Answers the proposals of an entry that was applied, and rejects those that it rules out. */
   applied({ index, term }: EntryId, results: readonly Result[] | undefined): void {
     for (;;) {

@@ -9,13 +9,23 @@
  *
  * @module
  */
-import type { Clock, Steps } from "../../storage/env/mod.ts";
+import type { Clock } from "../../storage/env/mod.ts";
 import type { EntryId } from "../raft/types.ts";
 
 /** A committed entry with commands. */
 export interface CommittedEntry extends EntryId {
   /** Header and commands. Valid until the entry is applied; not to be modified. */
   readonly payload: Uint8Array;
+}
+
+/** The slices of an entry. Each may end with a promise, which the next one must wait for and which never rejects. */
+export type ApplySlices<Result> = Generator<Promise<void> | undefined, Result, undefined>;
+
+/** How the group wants an entry to be applied. */
+export interface ApplyPacing {
+  isSliceOver(): boolean;
+  /** False if nobody waits for the results, which may be large. The machine may then return none. */
+  readonly wantsResults: boolean;
 }
 
 /**
@@ -62,10 +72,12 @@ export interface StateMachine<Result> {
   apply(entry: CommittedEntry): Result[];
 
   /**
-   * As `apply`, for a machine whose entries may take long. It yields whenever `isSliceOver` says so. Until the last
-   * step, everybody else sees the machine as it was before the entry. Ending the generator early rolls the entry back.
+   * As `apply`, for a machine whose entries may take long or write much. Until the last slice, everybody else sees the
+   * machine as it was before the entry. Ending the generator early rolls the entry back.
+   *
+   * @throws {StorageError} Also `disk_full` and `io`, which are treated like `corruption`.
    */
-  applyInSlices?(entry: CommittedEntry, isSliceOver: () => boolean): Steps<Result[]>;
+  applyInSlices?(entry: CommittedEntry, pacing: ApplyPacing): ApplySlices<Result[]>;
 
   /** True while the machine's reads are slow enough for `prefetch` to pay off. */
   readonly wantsPrefetch?: boolean;

@@ -5,6 +5,7 @@
  * @module
  */
 import {
+  type Clock,
   garbageChecks,
   hasRoomForThread,
   PeriodicTask,
@@ -17,6 +18,22 @@ import { memoryLimitOf, memorySettings } from "../config/memory_settings.ts";
 import type { Node } from "../node/lifecycle.ts";
 import type { RequestServer } from "../pipeline/request_server.ts";
 import { nodeOptions } from "./node_options.ts";
+
+/** Bounds this thread's garbage while a node opens and replays its log, before `startMemoryChecks` can. */
+export async function withGarbageBound<Result>(
+  { config, clock }: { readonly config: ServerConfig; readonly clock: Clock },
+  opening: () => Promise<Result>,
+): Promise<Result> {
+  const memory = { plan: memoryPlan(memoryLimitOf(config)) };
+  const run = garbageBound(clock, { ...garbageLimits.data, memory });
+  const task = new PeriodicTask({ clock, periodMs: memory.plan.garbageCheckMs, run });
+  task.start();
+  try {
+    return await opening();
+  } finally {
+    task.stop();
+  }
+}
 
 /** Bounds this thread's garbage and follows the memory limit, until the returned function is called. */
 export function startMemoryChecks(

@@ -94,12 +94,13 @@ export class ChangeFeed {
 
   /** Takes the changes of an entry that a shard has applied. Keeps copies of their values. */
   applied(
-    { changes }: HubEntry,
+    { changes, lacksChanges }: HubEntry,
     { shard, lastVersion }: { readonly shard: number; readonly lastVersion: number },
   ): void {
     this.#newest = Math.max(this.#newest, lastVersion);
     // Nobody has asked for the changes.
     if (this.#hub?.isWatched !== true) this.#missedVersion = this.#newest;
+    if (lacksChanges === true) this.#drop();
     for (const change of changes) {
       // Every shard applies a drop.
       if (change.kind !== ChangeKind.drop || shard === 0) this.#add({ ...change, shard });

@@ -13,6 +13,8 @@
 export const buggifyPoints = [
   /** A memtable is frozen before it is full. */
   "memtable_frozen_early",
+  /** An entry spills its writes to disk although they fit into a memtable. */
+  "entry_spilled",
   /** A cached block is read again from the disk. */
   "block_forgotten",
   /** The disk counts as slow for a while, so table reads are asynchronous. */

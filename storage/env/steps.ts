@@ -17,6 +17,9 @@ const stepSlices = { sliceMs: 5 };
 const stepSizeBytes = 32_768;
 const itemSizeBytes = 512;
 
+/** The bytes of known size that all meters of this thread have counted. The difference over a step is its work. */
+export const metered: { sizeBytes: number } = { sizeBytes: 0 };
+
 /** Groups small items into steps: a `yield` and a clock reading for each would cost as much as the item. */
 export class StepMeter {
   #sizeBytes = 0;
@@ -24,11 +27,12 @@ export class StepMeter {
   /** Counts work towards the current step. */
   add(sizeBytes: number): void {
     this.#sizeBytes += sizeBytes;
+    if (sizeBytes < Infinity) metered.sizeBytes += sizeBytes;
   }
 
   /** Counts one item. Returns true if the caller should yield. */
   isDue(sizeBytes = 0): boolean {
-    this.#sizeBytes += itemSizeBytes + sizeBytes;
+    this.add(itemSizeBytes + sizeBytes);
     if (this.#sizeBytes < stepSizeBytes && !buggify("apply_interrupted")) return false;
     this.#sizeBytes = 0;
     return true;

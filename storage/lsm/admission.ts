@@ -41,7 +41,7 @@ export interface AdmissionOptions {
  */
 const rewriteBudgetFactors: Readonly<Record<RewriteKind, number>> = { move: 2.5, renewal: 2.75 };
 const deleteBudgetFactor = 3;
-const committedBudgetFactor = 4;
+export const committedBudgetFactor = 4;
 
 /**
  * As `Engine.admission()`.

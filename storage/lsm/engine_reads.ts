@@ -61,7 +61,7 @@ export function searchMemory(
   keys: readonly string[],
   version: number,
 ): (FoundEntry | undefined)[] {
-  const set = files.current;
+  const set = files.readable;
   const runs: ((key: string) => SstableReader | undefined)[] = [];
   for (const table of set.levels[0]) runs.push(() => table);
   for (let level = 1; level < set.levels.length; level++) {
@@ -105,7 +105,7 @@ export function openCursor(
     readonly isFullScan?: boolean;
   } = {},
 ): Disposable & { inner: Cursor } {
-  const set = files.current.hold();
+  const set = files.readable.hold();
   const sources = memtables.cursors(drops.length === 0 ? undefined : { drops, range });
   for (const { tables } of runsInside(set, range, after)) {
     if (drops.length === 0) {
@@ -139,7 +139,7 @@ export function isVacant(
     return cursor.isValid && cursor.key.startsWith(prefix);
   };
   if (memtables.all.some((memtable) => hasEntry(memtable.cursor()))) return false;
-  const set = files.current;
+  const set = files.readable;
   let known = vacancies.get(set);
   if (known === undefined || known.size > vacancyCountMax) vacancies.set(set, known = new Map());
   let isEmpty = known.get(prefix);

@@ -1,12 +1,12 @@
 /**
  * One flush: writes the oldest frozen memtable to a new sstable and installs it with the state as of its
- * freeze, which makes both durable.
+ * freeze, which makes both durable. The same edit installs the tables that its last entry has staged (`spill.ts`).
  *
  * @module
  */
 import { invariant, pieceThreshold, Slices, SyncPacer } from "../env/mod.ts";
 import { isCorruption, StorageError, withWanted } from "../model/errors.ts";
-import type { Memtable } from "../memtable/memtable.ts";
+import type { Cursor } from "../model/cursor.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
 import type { Tree } from "./tree.ts";
@@ -41,18 +41,17 @@ async function flushOldest(tree: Tree): Promise<boolean> {
   const frozen = memtables.frozen.at(-1);
   if (frozen === undefined || lifecycle.refusal !== undefined) return false;
   const { applied } = frozen;
-  if (frozen.memtable.entryCount === 0) {
-    await files.install({ applied });
+  const { entryCount, sizeBytes } = frozen.memtable;
+  if (entryCount === 0) {
+    await files.install({ applied, addsStaged: true });
   } else {
-    const meta = await writeTable(tree, frozen.memtable);
-    try {
-      await files.install({ applied, added: [{ level: 0, meta }] });
-    } catch (error) {
-      if (!isCorruption(error)) throw error;
-      // No data is damaged: the memtable has all, and the next attempt writes another file.
-      const message = `Cannot read back a new table: ${error.message}`;
-      throw new StorageError("io", message, { cause: error });
-    }
+    const tableNumber = files.reserveTableNumbers(1);
+    const meta = await writeTable(tree, frozen.memtable.cursor(), {
+      tableNumber,
+      sizeBytes,
+      entryCount,
+    });
+    await readingBack(files.install({ applied, added: [{ level: 0, meta }], addsStaged: true }));
     counters.flushCount++;
     counters.flushedBytes += meta.sizeBytes;
   }
@@ -60,10 +59,29 @@ async function flushOldest(tree: Tree): Promise<boolean> {
   return true;
 }
 
-/** Writes all entries of a memtable to a new sstable and syncs it. Leaves no file if it fails. */
-async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
+/** Waits for work that reads a new table. If that is corrupt, no data is: the next attempt writes another file. */
+export async function readingBack<Result>(reading: Promise<Result>): Promise<Result> {
+  try {
+    return await reading;
+  } catch (error) {
+    if (!isCorruption(error)) throw error;
+    const message = `Cannot read back a new table: ${error.message}`;
+    throw new StorageError("io", message, { cause: error });
+  }
+}
+
+/** Writes all entries of a cursor to a new sstable and syncs it. Leaves no file if it fails. */
+export async function writeTable(
+  tree: Tree,
+  cursor: Cursor,
+  { tableNumber, sizeBytes, entryCount }: {
+    readonly tableNumber: number;
+    /** An estimate, for the message of a full disk. */
+    readonly sizeBytes: number;
+    readonly entryCount?: number;
+  },
+): Promise<TableMeta> {
   const { disk, clock, files, options, lifecycle } = tree;
-  const tableNumber = files.reserveTableNumbers(1);
   const path = files.pathOf(tableNumber);
   const pause = () => giveWay(tree);
   let writer: SstableWriter | undefined;
@@ -75,7 +93,6 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
     let count = 0;
     let entriesSinceLook = 0;
     let bytesSinceLook = 0;
-    const cursor = memtable.cursor();
     for (cursor.seekToFirst(); cursor.isValid; cursor.next()) {
       const { key, version, kind, source, valueStart, valueEnd } = cursor;
       writer.add(key, version, kind, source, valueStart, valueEnd);
@@ -93,18 +110,19 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
       }
       slices.restart();
     }
-    invariant(count === memtable.entryCount, () => `All ${memtable.entryCount} entries: ${count}`);
+    invariant(count === (entryCount ?? count), () => `All ${entryCount} entries: ${count}`);
     return await writer.finish({ pause });
   } catch (error) {
     writer?.abandon();
     files.removeTables(tableNumber, 1);
-    throw withWanted(error, "flush a memtable", memtable.sizeBytes);
+    throw withWanted(error, "flush a memtable", sizeBytes);
   }
 }
 
 /** Tells whether writers will soon wait for this flush. It then stops syncing in pieces. */
 function isStallNear({ memtables, memory }: Tree): boolean {
   return memtables.frozen.length > 1 || memtables.fillFraction >= urgentFillFraction ||
+    memtables.spillRequest !== undefined ||
     memory.usedBytes >= urgentBudgetFraction * memory.capacityBytes;
 }
 
@@ -114,7 +132,8 @@ function isStallNear({ memtables, memory }: Tree): boolean {
  */
 function giveWay({ clock, memtables, memory }: Tree): Promise<void> {
   const { active, fillFraction, frozen } = memtables;
-  const isUrgent = active.entryCount === 0 || frozen.length > 1 || memory.flushes.hasWaiting;
+  const isUrgent = active.entryCount === 0 || frozen.length > 1 || memory.flushes.hasWaiting ||
+    memtables.spillRequest !== undefined;
   const pauseMs = isUrgent ? 0 : Math.round(pauseMsMax * (1 - 2 * fillFraction));
   return pauseMs > 0 ? clock.sleep(pauseMs) : clock.yield();
 }

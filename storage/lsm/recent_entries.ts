@@ -22,7 +22,7 @@ export function* recentEntriesIn(
 ): Generator<readonly ContentEntry[], void, undefined> {
   const { start, end, after, through, task } = span;
   // Both are taken in one step, so a flush neither hides nor repeats an entry.
-  using set = files.current.hold();
+  using set = files.readable.hold();
   for (const memtable of [...memtables.all]) yield* memtable.recentEntries(span);
   for (const run of runsInside(set, span, after)) {
     const tables = run.tables.filter(({ meta }) => meta.oldestVersion <= through);

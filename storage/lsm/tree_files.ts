@@ -68,6 +68,8 @@ export interface TreeChange {
   readonly removed?: readonly { readonly level: number; readonly number: number }[];
   /** Synced; their names need not be. */
   readonly added?: readonly LeveledTable[];
+  /** Also adds the staged tables to level 0. They stay staged if the change fails. */
+  readonly addsStaged?: true;
   /** Keys after which the next compaction of a level begins. */
   readonly pointers?: readonly { readonly level: number; readonly key: string }[];
   /** Writes a new manifest instead of appending to the old one. */
@@ -142,6 +144,37 @@ export class TreeFiles {
 
   get current(): TableSet {
     return this.#set.current;
+  }
+
+  /** The tables that reads search: the current ones, and the staged ones. */
+  get readable(): TableSet {
+    return this.#set.readable;
+  }
+
+  /** Tables that no manifest names yet (`spill.ts`), newest first. */
+  get staged(): readonly SstableReader[] {
+    return this.#set.staged;
+  }
+
+  /** Replaces the staged tables. The others are removed once nobody reads them. */
+  stage(tables: readonly SstableReader[]): void {
+    this.#set.stage(tables);
+  }
+
+  /** Opens a new table, to be staged or discarded. Removes it if that fails. @throws {StorageError} */
+  async openUnlisted(meta: TableMeta): Promise<SstableReader> {
+    try {
+      const [reader] = (await this.#openReaders([{ level: 0, meta }])).values();
+      return reader;
+    } catch (error) {
+      this.#remove(meta.number);
+      throw error;
+    }
+  }
+
+  /** Closes and removes a table that was never staged. */
+  discard(table: SstableReader): void {
+    this.#retire(table);
   }
 
   get metas(): TableMeta[][] {
@@ -277,14 +310,19 @@ export class TreeFiles {
     this.#manifest.close();
   }
 
-  async #installAlone(change: TreeChange): Promise<void> {
+  async #installAlone(given: TreeChange): Promise<void> {
     this.#checkRemovals();
-    const { added = [], removed = [], pointers = [] } = change;
+    const { added: written = [], removed = [], pointers = [] } = given;
+    const staged = given.addsStaged ? this.staged : [];
+    const added = [...staged.map(({ meta }) => ({ level: 0, meta })), ...written];
+    const change = { ...given, added };
     const isFresh = ({ meta }: LeveledTable) => !removed.some((old) => old.number === meta.number);
-    const fresh = added.filter(isFresh);
+    const fresh = written.filter(isFresh);
     let opened = new Map<number, SstableReader>();
     try {
-      if (fresh.length > 0) await syncNames(this.#config.disk, this.#config.directory);
+      if (fresh.length + staged.length > 0) {
+        await syncNames(this.#config.disk, this.#config.directory);
+      }
       opened = await this.#openReaders(fresh);
       const edit: VersionEdit = {
         isFull: false,
@@ -305,6 +343,7 @@ export class TreeFiles {
     }
     for (const { level, key } of pointers) this.#pointers[level] = key;
     this.#applied = change.applied ?? this.#applied;
+    for (const table of staged) opened.set(table.meta.number, table);
     this.#set.apply({ removed, added }, opened);
     change.onInForce?.();
     this.#removeLeftBehind();

@@ -80,6 +80,9 @@ export class VersionSet {
   readonly #onObsolete: (table: SstableReader) => void;
   readonly #useCounts = new Map<SstableReader, number>();
   #current: TableSet;
+  #staged: readonly SstableReader[] = [];
+  /** Undefined while no table is staged. */
+  #withStaged: TableSet | undefined;
 
   /**
    * Starts without tables.
@@ -94,6 +97,27 @@ export class VersionSet {
   /** The current set. A caller that awaits something holds it before. */
   get current(): TableSet {
     return this.#current;
+  }
+
+  /** The current set, with the staged tables on top of its level 0. */
+  get readable(): TableSet {
+    return this.#withStaged ?? this.#current;
+  }
+
+  /** Tables that no manifest names yet (`spill.ts`), newest first. */
+  get staged(): readonly SstableReader[] {
+    return this.#staged;
+  }
+
+  /** Replaces the staged tables. One that is in no set any more becomes obsolete. */
+  stage(tables: readonly SstableReader[]): void {
+    const last = this.#withStaged;
+    const [level0, ...deeper] = this.#current.levels;
+    this.#staged = tables;
+    this.#withStaged = tables.length === 0
+      ? undefined
+      : this.#setOf([[...tables, ...level0], ...deeper]);
+    last?.release();
   }
 
   /** True while the current set, or an earlier one that is held, lists a table. */
@@ -125,11 +149,13 @@ export class VersionSet {
     }
     levels.forEach(sortLevel);
     this.#current = this.#setOf(levels);
+    this.stage(this.#staged.filter((table) => !levels[0].includes(table)));
     last.release();
   }
 
   /** Releases the current set. Each table becomes obsolete with its last holder. */
   close(): void {
+    this.stage([]);
     this.#current.release();
   }
 

@@ -10,6 +10,7 @@
 import { invariant, Semaphore } from "../env/mod.ts";
 import { Lifecycle, type Signal } from "../model/lifecycle.ts";
 import { DeadRangeBudget } from "../mvcc/dead_ranges.ts";
+import { Workspace } from "./workspace.ts";
 
 /** A backup or a full log flushes every tree, and each flush takes buffers and file descriptors. */
 const flushCountMax = 16;
@@ -31,6 +32,7 @@ interface Member {
 export class MemoryBudget {
   capacityBytes: number;
   readonly flushes: Semaphore = new Semaphore(flushCountMax);
+  readonly workspace: Workspace = new Workspace();
   readonly deadRanges: DeadRangeBudget = new DeadRangeBudget();
   /** The progress of any tree. Stalled writers wait for it, because their own tree may be idle. */
   readonly anyTree: Signal = new Lifecycle();

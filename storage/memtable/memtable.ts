@@ -262,9 +262,16 @@ export class Memtable {
     return copy;
   }
 
-  /** Returns a cursor without an entry. */
-  cursor(): Cursor {
-    return new MemtableCursor(this.#tree, this.#rows);
+  /**
+   * Returns a cursor without an entry.
+   *
+   * @param part Limits it to the entries that arrived while `entryCount` was in [from, to). It can then only walk
+   * forward from the first.
+   */
+  cursor(part?: { readonly from?: number; readonly to?: number }): Cursor {
+    return part === undefined
+      ? new MemtableCursor(this.#tree, this.#rows)
+      : new PartCursor(this.#tree, this.#rows, part);
   }
 }
 
@@ -288,6 +295,10 @@ class MemtableCursor implements Cursor {
     this.#tree = tree;
     this.#rows = rows;
     this.#leaf = tree.firstLeaf;
+  }
+
+  get row(): number {
+    return this.#row;
   }
 
   seek(key: string, version: number): void {
@@ -397,5 +408,30 @@ class MemtableCursor implements Cursor {
     this.source = rows.slabOf(row);
     this.valueStart = rows.offsets[row];
     this.valueEnd = this.valueStart + rows.sizes[row];
+  }
+}
+
+class PartCursor extends MemtableCursor {
+  readonly #from: number;
+  readonly #to: number;
+
+  constructor(tree: KeyTree, rows: EntryColumns, { from = 0, to = Infinity }) {
+    super(tree, rows);
+    this.#from = from;
+    this.#to = to;
+  }
+
+  override seekToFirst(): void {
+    super.seekToFirst();
+    this.#skipOthers();
+  }
+
+  override next(): void {
+    super.next();
+    this.#skipOthers();
+  }
+
+  #skipOthers(): void {
+    while (this.isValid && (this.row < this.#from || this.row >= this.#to)) super.next();
   }
 }

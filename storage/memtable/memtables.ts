@@ -4,7 +4,8 @@
  *
  * Invariants:
  *
- *  1. A memtable is frozen between two applied entries only, so a flush never splits one.
+ *  1. A memtable is frozen between two applied entries only, so a flush never splits one. An entry that is too large
+ *     for that spills (`lsm/spill.ts`).
  *  2. Versions never fall from one entry to the next, so the state at a committed version never changes. Only
  *     a late write comes below: of a key that nobody could read at that version until then.
  *  3. Every version of a key in a newer memtable is above those in an older one.
@@ -33,6 +34,12 @@ export interface FrozenMemtable {
   readonly memtable: Memtable;
   /** The state as of the last entry in it. */
   readonly applied: AppliedState;
+}
+
+/** The active memtable, while its suspended entry waits to be spilled. */
+export interface SpillRequest extends FrozenMemtable {
+  /** The number of its first entries, which belong to `applied` and earlier log entries. */
+  readonly committedCount: number;
 }
 
 /** What `writtenBytes` counts for each write in addition to its key and value. */
@@ -67,6 +74,11 @@ export class Memtables {
   #freezeCount = 0;
   /** The entry count of the active memtable before the first write of the current log entry. */
   #committedCount = 0;
+  /** Its size at that time. */
+  #committedBytes = 0;
+  #spillRequest: SpillRequest | undefined;
+  #spillCount = 0;
+  #entrySpillCount = 0;
   #applied: AppliedState;
   #largestHorizon: number;
   #newestVersion: number;
@@ -195,8 +207,11 @@ export class Memtables {
     start: number,
     end: number,
   ): void {
-    if (!this.#isMidEntry) this.#committedCount = this.#active.entryCount;
-    this.#isMidEntry = true;
+    if (!this.#isMidEntry) {
+      this.#committedCount = this.#active.entryCount;
+      this.#committedBytes = this.#active.sizeBytes;
+      this.#isMidEntry = true;
+    }
     if (kind === EntryKind.value) this.deadRanges.exclude(key);
     if (version > this.#newestVersion) this.#newestVersion = version;
     this.#active.put(key, version, kind, source, start, end);
@@ -206,13 +221,15 @@ export class Memtables {
 
   /**
    * Returns a function that finds the keys written after the last commit so far, at no cost to writers.
-   * It works until the successor of the active memtable is flushed, and not across `retract` or `replace`.
+   * It works until the successor of the active memtable is flushed, and not across a spill, `retract` or `replace`.
    */
   trackWrites(): WrittenKeys {
     const first = this.#active;
     const entryCount = this.#isMidEntry ? this.#committedCount : first.entryCount;
     const freezeCount = this.#freezeCount;
+    const spillCount = this.#spillCount - this.#entrySpillCount;
     return (start, end) => {
+      if (spillCount !== this.#spillCount) return undefined;
       const { all } = this;
       const laterCount = this.#freezeCount - freezeCount;
       if (laterCount > all.length) return undefined;
@@ -238,12 +255,55 @@ export class Memtables {
     return this.#deferredFreeze?.promise;
   }
 
+  /** The memory of the writes of the current entry that are not spilled. */
+  get entryBytes(): number {
+    const isInMemory = this.#isMidEntry && this.#active.entryCount > this.#committedCount;
+    return isInMemory ? this.#active.sizeBytes - this.#committedBytes : 0;
+  }
+
+  /** How often the current entry has spilled. */
+  get entrySpillCount(): number {
+    return this.#entrySpillCount;
+  }
+
+  /** Undefined once the spill is done or canceled, or its entry is rolled back. */
+  get spillRequest(): SpillRequest | undefined {
+    return this.#spillRequest;
+  }
+
+  /** Begins a spill. The entry must stay suspended until its end, unless it is rolled back. */
+  requestSpill(): SpillRequest {
+    invariant(this.isSuspended && this.entryBytes !== 0, "A suspended entry with writes spills");
+    return this.#spillRequest = {
+      memtable: this.#active,
+      applied: this.#applied,
+      committedCount: this.#committedCount,
+    };
+  }
+
+  cancelSpill(): void {
+    this.#spillRequest = undefined;
+  }
+
+  /** Ends a spill: all of the active memtable is in tables. */
+  spilled(): void {
+    const { index } = this.#applied;
+    this.#spillRequest = undefined;
+    this.#spillCount++;
+    this.#entrySpillCount++;
+    this.#active = new Memtable();
+    this.#committedCount = this.#committedBytes = 0;
+    this.#late.retain((late) => late > index);
+    this.#report();
+  }
+
   /** See `Engine.suspend`. */
   suspend(): void {
     invariant(this.#suspended === undefined, "A running entry is suspended");
     this.#suspended = { newestVersion: this.#newestVersion, drops: this.drops };
     this.#newestVersion = this.#applied.lastVersion;
     this.drops = dropsOf(this.#applied.horizons);
+    this.#report();
   }
 
   resume(): void {
@@ -256,6 +316,7 @@ export class Memtables {
   /** Ends an entry, and completes its rules. Freezes a full memtable. */
   commit(state: AppliedState): void {
     invariant(this.#suspended === undefined, "An entry is resumed before its commit");
+    invariant(this.#spillRequest === undefined, "An entry waits for its spill");
     checkFollows(state, this.#applied);
     invariant(
       state.lastVersion >= this.#newestVersion,
@@ -267,13 +328,18 @@ export class Memtables {
     this.drops = dropsOf(horizons);
     this.#newestVersion = state.lastVersion;
     this.#isMidEntry = false;
-    if (this.#deferredFreeze !== undefined) this.freeze();
+    // The next flush installs the staged tables, so this entry must be its last.
+    const hasSpilled = this.#entrySpillCount > 0;
+    this.#entrySpillCount = 0;
+    if (hasSpilled || this.#deferredFreeze !== undefined) this.freeze();
     else if (this.fillFraction >= 1 || buggify("memtable_frozen_early")) this.freeze();
     else this.#report();
   }
 
   /** Takes back the writes of an entry that could not be applied to its end. */
   retract(): void {
+    this.#spillRequest = undefined;
+    this.#entrySpillCount = 0;
     this.deadRanges.clear();
     this.drops = dropsOf(this.#applied.horizons);
     if (this.#isMidEntry) this.#removeUncommitted();

@@ -34,7 +34,12 @@ import {
   footprint,
 } from "./command.ts";
 import type { AbandonedSpan } from "../model/abandoned_span.ts";
-import { type AppliedResult, asClientResult, type CommandResult } from "../model/command_result.ts";
+import {
+  type AppliedResult,
+  asClientResult,
+  type CommandResult,
+  readSizeOf,
+} from "../model/command_result.ts";
 import { hasOnlyClaims } from "./part.ts";
 import { type AppliedChange, Commit } from "./commit.ts";
 import { entryHeaderSizeBytes } from "./entry_header.ts";
@@ -61,8 +66,10 @@ export interface ApplyCounts extends Record<CommandName, number> {
 export interface AppliedEntry {
   /** Version of the last command. */
   readonly lastVersion: number;
-  /** One per command, in order. */
+  /** One per command, in order; none if they were not wanted. */
   readonly results: AppliedResult[];
+  /** True if changes were not collected, or were discarded. */
+  readonly lacksChanges: boolean;
   /** Those of the replica from now on. */
   readonly horizons: Horizons;
   /** The versions that a restore has given up, from now on. */
@@ -106,6 +113,17 @@ export class Applier {
     return this.#counts;
   }
 
+  /** The version of the command, or the operation of a batch, that is being applied. */
+  get version(): number {
+    return this.#commit.version;
+  }
+
+  /** Frees the changes that the current entry has collected, and collects no more. */
+  discardChanges(): void {
+    this.#commit.observed?.splice(0);
+    this.#commit.observed = undefined;
+  }
+
   /** Applies an entry without a pause. */
   apply(...entry: Parameters<Applier["applyInSteps"]>): AppliedEntry {
     return finishSteps(this.applyInSteps(...entry));
@@ -121,6 +139,7 @@ export class Applier {
    * @param options.following That of the replica.
    * @param options.lifecycle That of the replica.
    * @param options.changes Receives the changes of the entry, if a watch wants them.
+   * @param options.wantsResults True by default.
    * @throws {MalformedBytesError} if it is no entry: the log's checksums have ruled that out.
    * @throws {StorageError} What reading the tree throws. The caller takes back the writes of the entry.
    */
@@ -133,6 +152,7 @@ export class Applier {
       readonly following?: Following;
       readonly lifecycle?: ShardLifecycle;
       readonly changes?: AppliedChange[];
+      readonly wantsResults?: boolean;
     },
   ): Steps<AppliedEntry> {
     const { base, horizons, abandoned, following, lifecycle = initialLifecycle, changes } = options;
@@ -149,16 +169,22 @@ export class Applier {
     this.#counted.length = 0;
     let results: AppliedResult[] | undefined;
     try {
-      results = yield* this.#applyCommands(payload, base);
+      results = yield* this.#applyCommands(payload, base, options.wantsResults !== false);
     } finally {
       if (results === undefined) this.#changes.discard();
       this.locks.endEntry();
     }
     for (const name of this.#counted) this.#counts[name]++;
     this.#counts.retention += commit.declaredRuleCount;
-    if (results.length === 0) throw new MalformedBytesError("An entry has no command");
+    if (payload.length <= entryHeaderSizeBytes) {
+      throw new MalformedBytesError("An entry has no command");
+    }
     this.#changes.flush();
+    const lacksChanges = commit.observed === undefined;
+    // An idle shard must not keep the values of its last entry.
+    commit.observed = undefined;
     return {
+      lacksChanges,
       lastVersion: commit.version,
       results,
       horizons: commit.horizons,
@@ -170,7 +196,11 @@ export class Applier {
     };
   }
 
-  *#applyCommands(payload: Uint8Array, base: number): Steps<AppliedResult[]> {
+  *#applyCommands(
+    payload: Uint8Array,
+    base: number,
+    wantsResults: boolean,
+  ): Steps<AppliedResult[]> {
     const view = new DataView(payload.buffer, payload.byteOffset, payload.byteLength);
     const results: AppliedResult[] = [];
     let position = entryHeaderSizeBytes;
@@ -187,7 +217,8 @@ export class Applier {
       this.#commit.version++;
       if (this.#commit.meter.isDue(position - start)) yield;
       const work = this.#applyCommand(decodeCommand(payload, start, position));
-      results.push(isSteps(work) ? yield* work : work);
+      const result = isSteps(work) ? yield* work : work;
+      if (wantsResults) results.push(result);
     }
     return results;
   }
@@ -231,6 +262,7 @@ export class Applier {
     }
     if (remembered !== undefined) {
       this.#counted.push("remembered");
+      this.#commit.meter.add(readSizeOf(remembered));
       return remembered;
     }
     const result = yield* stepsOf(this.#evaluate(command));

@@ -29,6 +29,8 @@
  * @module
  */
 import type {
+  ApplyPacing,
+  ApplySlices,
   CommittedEntry,
   EntryId,
   EntryPrefetch,
@@ -37,7 +39,7 @@ import type {
   SnapshotSource,
   StateMachine,
 } from "../../../consensus/mod.ts";
-import { type Clock, finishSteps, invariant, type Steps } from "../../../storage/env/mod.ts";
+import { type Clock, invariant } from "../../../storage/env/mod.ts";
 import {
   type AppliedState,
   type Catalog,
@@ -48,7 +50,7 @@ import {
   isCorruption,
   type ReadPolicy,
   type SnapshotHolder as TreeHolder,
-  StorageError,
+  type StorageError,
 } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { type AppliedEntry, Applier, type ApplyCounts } from "../commands/apply.ts";
@@ -77,6 +79,7 @@ import { type KeyRange, treeRange } from "../model/key_codec.ts";
 import { decodeMachineState, encodeMachineState } from "./machine_state.ts";
 import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
 import { ReplicaPrefetch } from "./entry_prefetch.ts";
+import { applyAtomically, type SlicedEngine, type SlicedReplica } from "./entry_slices.ts";
 import type { ReplicaView } from "./replica_view.ts";
 import { ReplicaVersions, type ReplicaVersionSource } from "./replica_versions.ts";
 import { requestHorizon } from "../model/request_memory.ts";
@@ -94,16 +97,15 @@ import type { LeaseWrite } from "../model/lease.ts";
 /** The part of the tree that a replica uses. */
 export type ReplicaEngine =
   & ReplicaStore
+  & SlicedEngine
   & Partial<Pick<Engine, "readPolicy">>
   & Pick<
     Engine,
     | "applied"
     | "durableIndex"
-    | "applying"
     | "commit"
     | "retract"
-    | "suspend"
-    | "resume"
+    | "flushBacklog"
     | "hold"
     | "holders"
     | "endHold"
@@ -124,6 +126,8 @@ export interface ReplicaObserver {
   applied(entry: {
     /** Values are valid only during the call. */
     readonly changes: readonly AppliedChange[];
+    /** Set if the changes were too large to keep. They are only in the tree. */
+    readonly lacksChanges?: boolean;
     readonly earliestDue: number;
     readonly leaseWrites?: readonly LeaseWrite[];
   }): void;
@@ -162,6 +166,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   readonly #engine: ReplicaEngine;
   readonly #versions: ReplicaVersions;
   readonly #applier: Applier;
+  readonly #sliced: SlicedReplica;
   readonly #retention: HorizonDrawing;
   readonly #archived: ArchivedLog;
   /** True if its versions come from the timestamp oracle that all shards share. */
@@ -195,6 +200,15 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#following = following;
     this.#archived = archived;
     this.#applier = new Applier(engine, source);
+    this.#sliced = {
+      engine,
+      applier: this.#applier,
+      rollBack: () => {
+        engine.retract();
+        this.#reloadLocks();
+      },
+      damaged: (error) => this.#observer?.damaged(error),
+    };
     const oldestLocked = () => Math.min(this.locks.oldestVersion, this.versionLimit + 1);
     this.isShared = source.isShared === true;
     this.#reloadLocks();
@@ -492,12 +506,16 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return new ReplicaPrefetch(this, entry, { clock });
   }
 
+  /** Applies an entry in one turn, with all its writes in memory. */
   apply(entry: CommittedEntry): AppliedResult[] {
-    return finishSteps(this.applyInSlices(entry, () => false));
+    const { done, value } = this.applyInSlices(entry).next();
+    invariant(done === true, "An entry without pacing does not pause");
+    return value;
   }
 
-  /** Applies an entry, and yields to other work whenever its time slice is over. */
-  *applyInSlices(entry: CommittedEntry, isSliceOver: () => boolean): Steps<AppliedResult[]> {
+  /** Applies an entry, and yields to other work or waits for the disk as `entry_slices.ts` describes. */
+  *applyInSlices(entry: CommittedEntry, pacing?: ApplyPacing): ApplySlices<AppliedResult[]> {
+    for (let backlog; (backlog = pacing && this.#engine.flushBacklog());) yield backlog;
     const before = this.#engine.applied;
     invariant(entry.index === before.index + 1, () => `${entry.index} follows ${before.index}`);
     const header = readEntryHeader(entry.payload);
@@ -513,8 +531,9 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       following: this.#following,
       lifecycle: this.#lifecycle,
       changes,
+      wantsResults: pacing?.wantsResults,
     });
-    const applied = yield* this.#applyAtomically(steps, isSliceOver);
+    const applied = yield* applyAtomically(steps, this.#sliced, pacing);
     this.#retention.idleSpans.add(idleSince, header.base, before.horizons);
     const startsReplay = !this.isFollowing && isFollowing(applied.following);
     const { horizons } = this.#commit(entry, header, applied);
@@ -527,6 +546,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     if (startsReplay) this.#observer?.restored();
     this.#observer?.applied({
       changes: this.#observer.wantsChanges ? changes : noChanges,
+      lacksChanges: applied.lacksChanges,
       earliestDue: applied.earliestDue,
       leaseWrites: applied.leaseWrites,
     });
@@ -630,48 +650,6 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#engine.commit(state);
     this.#onVersion?.(lastVersion);
     return state;
-  }
-
-  /** Applies the commands of an entry, or none of them. @throws {StorageError} `corruption` */
-  *#applyAtomically(steps: Steps<AppliedEntry>, isSliceOver: () => boolean): Steps<AppliedEntry> {
-    try {
-      for (;;) {
-        const step = this.#engine.applying(() => steps.next());
-        if (step.done) return step.value;
-        if (isSliceOver()) yield* this.#suspend(steps);
-      }
-    } catch (error) {
-      const isReadFailure = isCorruption(error) ||
-        (error instanceof StorageError && error.code === "io");
-      if (!isReadFailure) throw error;
-      this.#rollBack();
-      // An I/O error may be transient, so Raft just retries. If it persists, `Repair` notices the stall.
-      if (isCorruption(error)) this.#observer?.damaged(error);
-      throw new StorageError("corruption", error.message, { cause: error });
-    }
-  }
-
-  #rollBack(): void {
-    this.#engine.retract();
-    this.#reloadLocks();
-  }
-
-  /** Hides a partly applied entry for one pause. Rolls it back if the caller does not continue. */
-  *#suspend(steps: Steps<unknown>): Steps {
-    let isContinued = false;
-    this.#engine.suspend();
-    this.locks.suspend();
-    try {
-      yield;
-      isContinued = true;
-    } finally {
-      this.#engine.resume();
-      this.locks.resume();
-      if (!isContinued) {
-        steps.return(undefined);
-        this.#rollBack();
-      }
-    }
   }
 
   /**

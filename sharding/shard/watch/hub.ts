@@ -66,6 +66,8 @@ const expiryCountMax = 512;
 /** An entry that was applied. */
 export interface HubEntry {
   readonly changes: readonly AppliedChange[];
+  /** Set if the changes were too large to keep. Watches then read them from the tree. */
+  readonly lacksChanges?: boolean;
   /** The earliest expiry that was written; `Infinity` if none was. */
   readonly earliestDue: number;
 }
@@ -222,7 +224,8 @@ export class WatchHub {
    * Queues the events of an applied entry for the live watches, and those of all keys that have expired
    * since the entry before. To be called for each entry. Keeps no reference to the changes.
    */
-  applied({ changes, earliestDue }: HubEntry): void {
+  applied({ changes, lacksChanges, earliestDue }: HubEntry): void {
+    if (lacksChanges === true) return this.missed(this.#appliedVersion + 1);
     const { lastVersion } = this.#config.replica;
     const after = this.#appliedVersion;
     this.#appliedVersion = lastVersion;

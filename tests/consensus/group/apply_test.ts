@@ -31,6 +31,7 @@ function open() {
   const group = groupOf({ node, options: { replaySliceMs: 5, retryMs: 100 } });
   const apply = new GroupApply(group, {
     proposals: {
+      awaits: () => true,
       own: (index) => index === node.ownIndex ? entriesFrom(index, index)[0] : undefined,
       applied: ({ index }, results) => void told.push(`${index}=${results ?? "nothing"}`),
       passed: () => {},

@@ -31,7 +31,12 @@ function open(entryCount: number) {
     },
   });
   const apply = new GroupApply(group, {
-    proposals: { own: (index) => index === 1 ? log[0] : undefined, applied() {}, passed() {} },
+    proposals: {
+      awaits: () => true,
+      own: (index) => index === 1 ? log[0] : undefined,
+      applied() {},
+      passed() {},
+    },
     reads: { applied() {} },
   });
   group.run = () => apply.run();

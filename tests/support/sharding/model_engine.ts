@@ -52,6 +52,18 @@ export class ModelEngine extends ModelStore implements ReplicaEngine {
 
   resume(): void {}
 
+  isSpillDue(): boolean {
+    return false;
+  }
+
+  spill(): Promise<void> {
+    throw new Error("The model cannot spill an entry: use a real engine");
+  }
+
+  enterWorkspace(): undefined {}
+
+  flushBacklog(): undefined {}
+
   applying<Result>(step: () => Result): Result {
     return step();
   }

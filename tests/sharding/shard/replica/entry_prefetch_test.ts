@@ -241,6 +241,8 @@ Deno.test("A step of an index build pauses among deleted keys, which do not coun
   const [{ version: indexVersion, position }] = replica.catalog.indexes;
   const step = { position, start: position, end: "kl", keyCountMax: 1, sizeBytesMax: 1e6 };
   const entry = cold.seal({ command: { kind: "build", indexVersion, ...step } });
-  ok([...replica.applyInSlices(entry, () => true)].length >= 3);
+  ok(
+    [...replica.applyInSlices(entry, { isSliceOver: () => true, wantsResults: true })].length >= 3,
+  );
   equal(replica.catalog.indexes[0].position, `k${keys[1]}`);
 });

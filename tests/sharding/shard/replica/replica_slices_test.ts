@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { finishSteps } from "../../../../storage/env/mod.ts";
 import { versionMax } from "../../../../storage/mod.ts";
 import { drain } from "../../../support/storage/engine_fixture.ts";
 import { digestOf, keyCount, largeEntries, openFollower } from "./large_entries.ts";
@@ -30,7 +29,12 @@ Deno.test("An entry that is applied in slices is invisible until its end, and ha
     for (const entry of largeEntries) {
       const before = viewOf(follower);
       let pauseCount = 0;
-      for (const _ of follower.replica.applyInSlices(entry, () => true)) {
+      for (
+        const _ of follower.replica.applyInSlices(entry, {
+          isSliceOver: () => true,
+          wantsResults: true,
+        })
+      ) {
         deepEqual(viewOf(follower), before);
         pauseCount++;
       }
@@ -46,7 +50,7 @@ Deno.test("An entry that is abandoned between two slices is rolled back", async 
   for (const entry of largeEntries) {
     const before = [viewOf(follower), digestOf(engine)];
     const sizeBytes = engine.memtableSizeBytes;
-    for (const _ of replica.applyInSlices(entry, () => true)) {
+    for (const _ of replica.applyInSlices(entry, { isSliceOver: () => true, wantsResults: true })) {
       if (engine.memtableSizeBytes > sizeBytes + 2_000) break;
     }
     deepEqual([viewOf(follower), digestOf(engine)], before);
@@ -59,7 +63,10 @@ Deno.test("A flush, a new watch and a lock waiter between two slices get the who
   await using follower = await openFollower(true);
   const { replica, engine } = follower;
   for (const entry of largeEntries.slice(0, 3)) replica.apply(entry);
-  const slices = replica.applyInSlices(largeEntries[3], () => true);
+  const slices = replica.applyInSlices(largeEntries[3], {
+    isSliceOver: () => true,
+    wantsResults: true,
+  });
   // The locks of the first command are released by then.
   for (let count = 0; count < 2 * keyCount; count++) ok(!slices.next().done);
   const flushed = engine.flush();
@@ -71,7 +78,7 @@ Deno.test("A flush, a new watch and a lock waiter between two slices get the who
     restored: () => {},
     damaged: () => {},
   });
-  finishSteps(slices);
+  for (const wait of slices) equal(wait, undefined);
   await Promise.all([flushed, unlocked]);
   deepEqual([engine.durableIndex, changeCount], [4, 2 * keyCount]);
 });
