@@ -14,6 +14,7 @@ const shares = [3, 30, 300];
  * little else.
  */
 const memtableShares = [30, 100, 1_000];
+const tablePoints: ReadonlySet<BuggifyPoint> = new Set(["memtable_frozen_early", "entry_spilled"]);
 
 /** Of so many points one is on: with all of them on nothing else would ever happen. */
 const onShare = 3;
@@ -45,7 +46,7 @@ export function withRarities(random: Random, fired: Map<string, number>): Dispos
   const shareOf = new Map<BuggifyPoint, number>();
   for (const point of buggifyPoints) {
     const threshold = thresholdShares[point];
-    const those = threshold ?? (point === "memtable_frozen_early" ? memtableShares : shares);
+    const those = threshold ?? (tablePoints.has(point) ? memtableShares : shares);
     const share = those[random.below(those.length)];
     if (random.below(threshold === undefined ? onShare : 2) !== 0) continue;
     // Few reads miss the cache, so a rare slow one would leave the asynchronous path almost untested.
