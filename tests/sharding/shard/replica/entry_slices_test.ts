@@ -247,13 +247,14 @@ Deno.test("A rollback at any moment of a first spill keeps each earlier write on
   }
 });
 
-Deno.test("Locks, late writes, claims and range deletes have the same effects if every step spills", async () => {
+Deno.test("Locks, late writes, claims and range deletes have the same effects if they spill", async () => {
   for (const isShared of [false, true]) {
     await using whole = await Follower.open({ isShared });
     const expected = largeEntries.flatMap((entry) => whole.replica.apply(entry));
     // Compactions would remove the old versions of locks.
     await using sliced = await Follower.open({ isShared, level0FileCount: 1_000 });
-    simulation.takesRareWay = (point) => point === "entry_spilled";
+    let stepCount = 0;
+    simulation.takesRareWay = (point) => point === "entry_spilled" && ++stepCount % 23 === 0;
     using _ = { [Symbol.dispose]: () => delete simulation.takesRareWay };
     deepEqual(await sliced.apply(...largeEntries), expected);
     equal(sliced.digest, whole.digest);

@@ -49,6 +49,7 @@ Deno.test("An entry that is abandoned between two slices is rolled back", async 
   const { replica, engine } = follower;
   for (const entry of largeEntries) {
     const before = [viewOf(follower), digestOf(engine)];
+    await engine.flush();
     const sizeBytes = engine.memtableSizeBytes;
     for (const _ of replica.applyInSlices(entry, { isSliceOver: () => true, wantsResults: true })) {
       if (engine.memtableSizeBytes > sizeBytes + 2_000) break;
