@@ -22,8 +22,8 @@ export const deadRangeBugs: readonly PlantedBug[] = [
   {
     name: "a dead range survives a retracted entry",
     file: "storage/memtable/memtables.ts",
-    find: "retract(): void {\n    this.deadRanges.clear();",
-    replace: "retract(): void {",
+    find: "this.#entrySpillCount = 0;\n    this.deadRanges.clear();",
+    replace: "this.#entrySpillCount = 0;",
     tests,
   },
   {

@@ -186,7 +186,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "the name of an sstable is not made durable",
     file: "storage/lsm/tree_files.ts",
-    find: "if (fresh.length > 0) await syncNames(this.#config.disk, this.#config.directory);",
+    find: "await syncNames(this.#config.disk, this.#config.directory);",
     replace: "",
     tests: crashPoints,
   },
@@ -293,8 +293,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a flush says that more is durable than it wrote",
     file: "storage/lsm/flush_job.ts",
-    find: "await files.install({ applied, added: [{ level: 0, meta }] });",
-    replace: "await files.install({ applied: memtables.applied, added: [{ level: 0, meta }] });",
+    find: "files.install({ applied, added: [{ level: 0, meta }],",
+    replace: "files.install({ applied: memtables.applied, added: [{ level: 0, meta }],",
     tests: crashPoints,
   },
   {
