@@ -22,7 +22,7 @@ export class GrpcConnection implements Disposable {
     this.#client = Deno.createHttpClient({ http1: false, http2: true, caCerts: ca ? [ca] : [] });
   }
 
-  /** Makes a unary call, such as `KV/Put`. @throws if it fails. */
+  /** Makes a unary call, such as `KV/Put` or `v3lockpb.Lock/Lock`. @throws if it fails. */
   async call(method: string, request: Uint8Array): Promise<Uint8Array> {
     const response = await this.#post(method, Uint8Array.from(grpcFrame(request)));
     const body = await response.bytes();
@@ -39,13 +39,18 @@ export class GrpcConnection implements Disposable {
     const body = new ReadableStream<Uint8Array>({
       start: (controller) => controller.enqueue(Buffer.concat(requests.map(grpcFrame))),
     });
-    let rest = Buffer.alloc(0);
+    let pending: Uint8Array[] = [];
+    let missingBytes = 0;
     for await (const bytes of (await this.#post(method, body)).body ?? []) {
-      rest = Buffer.concat([rest, bytes]);
+      pending.push(bytes);
+      missingBytes -= bytes.length;
+      if (missingBytes > 0) continue;
+      const rest = Buffer.concat(pending);
       let start = 0;
       while (start + grpcPrefixSizeBytes <= rest.length) {
         const end = start + grpcPrefixSizeBytes + rest.readUInt32BE(start + 1);
-        if (end > rest.length) break;
+        missingBytes = end - rest.length;
+        if (missingBytes > 0) break;
         onMessage(
           new Uint8Array(rest.buffer, rest.byteOffset + start, end - start).subarray(
             grpcPrefixSizeBytes,
@@ -53,7 +58,7 @@ export class GrpcConnection implements Disposable {
         );
         start = end;
       }
-      rest = rest.subarray(start);
+      pending = [rest.subarray(start)];
     }
     throw new Error(`The server ended the stream of ${method}`);
   }
@@ -64,7 +69,8 @@ export class GrpcConnection implements Disposable {
   }
 
   async #post(method: string, body: BodyInit): Promise<Response> {
-    const response = await fetch(`${this.#url}/etcdserverpb.${method}`, {
+    const path = method.includes(".") ? method : `etcdserverpb.${method}`;
+    const response = await fetch(`${this.#url}/${path}`, {
       method: "POST",
       headers: { "content-type": "application/grpc", te: "trailers" },
       body,

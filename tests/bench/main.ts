@@ -1,6 +1,6 @@
 /**
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
- * [--cases PATTERN] [--before FOLDER]... [--size 10GB]`.
+ * [--cases PATTERN] [--before FOLDER]... [--size 10GB] [--seed N] [--interfaces NAMES]`.
  *
  * `--only` takes names from `parts`, separated by commas.
  *
@@ -16,11 +16,13 @@ import os from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { parseSize } from "../../server/config/values.ts";
+import { seedFromHost } from "../../storage/env/random_system.ts";
 import { runClientsPart, runRuntimesPart } from "./clients_part.ts";
 import { runComparePart } from "./compare_part.ts";
 import { runDecrementPart } from "./decrement_part.ts";
 import { runEtcdApiPart } from "./etcd_api_part.ts";
 import { runFailoverPart } from "./failover_part.ts";
+import { runGrowthPart } from "./growth/growth_part.ts";
 import { runIdleShardsPart } from "./idle_shards_part.ts";
 import { runImportPart } from "./import_part.ts";
 import { runLeasesPart } from "./leases_part.ts";
@@ -70,6 +72,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     rebuild: runRebuildPart,
     import: runImportPart,
     startup: runStartupPart,
+    growth: runGrowthPart,
   };
 
 const partsWithCases: readonly string[] = [
@@ -89,6 +92,7 @@ const partsWithCases: readonly string[] = [
   "idle-shards",
   "import",
   "startup",
+  "growth",
 ];
 
 const root = new URL("../../", import.meta.url);
@@ -109,6 +113,8 @@ function readArguments() {
       cases: { type: "string" },
       before: { type: "string", multiple: true, default: [] },
       size: { type: "string" },
+      seed: { type: "string", default: `${seedFromHost() % 1_000_000}` },
+      interfaces: { type: "string" },
     },
   });
   const chosen = values.only.split(",");
@@ -121,6 +127,12 @@ function readArguments() {
   }
   if (!/^[1-9]\d*$/.test(values.repetitions)) {
     throw new Error(`Cannot use --repetitions ${values.repetitions}: expected a positive integer`);
+  }
+  if (!/^\d{1,15}$/.test(values.seed)) {
+    throw new Error(`Cannot use --seed ${values.seed}: expected an integer`);
+  }
+  if (values.interfaces !== undefined && values.only !== "growth") {
+    throw new Error("Cannot use --interfaces: --only must be growth");
   }
   if (values.before.length > 1 && values.only !== "operations") {
     throw new Error("Cannot repeat --before: --only must be operations");
@@ -136,14 +148,13 @@ function readArguments() {
     casePattern: values.cases === undefined ? undefined : new RegExp(values.cases),
     repetitionCount: Number(values.repetitions),
     sourceDirectories: values.before,
+    seed: Number(values.seed),
+    interfaceNames: values.interfaces?.split(","),
   };
 }
 
-function settingsOf(
-  { isQuick, repetitionCount, casePattern, sourceDirectories, dataSizeBytes }: ReturnType<
-    typeof readArguments
-  >,
-): RunSettings {
+function settingsOf(given: ReturnType<typeof readArguments>): RunSettings {
+  const { isQuick, repetitionCount, casePattern, sourceDirectories, dataSizeBytes } = given;
   const temporary = fileURLToPath(new URL(".tmp/", root));
   Deno.mkdirSync(temporary, { recursive: true });
   return {
@@ -153,6 +164,8 @@ function settingsOf(
     sourceDirectory: sourceDirectories.at(0),
     sourceDirectories,
     dataSizeBytes,
+    seed: given.seed,
+    interfaceNames: given.interfaceNames,
     loadMs: isQuick ? 2_000 : 6_000,
     warmUpMs: isQuick ? 1_000 : 2_000,
     loadedKeyCount: isQuick ? 30_000 : 100_000,

@@ -24,3 +24,8 @@ export function residentMebibytes(pid: number, field: "VmRSS" | "VmHWM" = "VmRSS
   const status = Deno.readTextFileSync(`/proc/${pid}/status`);
   return Number(new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(status)?.[1] ?? NaN) / 1_024;
 }
+
+/** Lowers the peak memory of a process to what it has resident now. */
+export function resetPeakMemory(pid: number): void {
+  Deno.writeTextFileSync(`/proc/${pid}/clear_refs`, "5");
+}

@@ -72,6 +72,10 @@ export interface RunSettings {
   readonly repetitionCount: number;
   /** Selects cases within a part. All run if it is undefined. */
   readonly casePattern?: RegExp;
+  /** Selects the interfaces of the growth benchmark. All run if it is undefined. */
+  readonly interfaceNames?: readonly string[];
+  /** Determines the data of the growth benchmark. */
+  readonly seed: number;
   /** Duration of one load. */
   readonly loadMs: number;
   readonly warmUpMs: number;
