@@ -3,13 +3,19 @@
  *
  * @module
  */
-import type { DescriptorReserve, Logger, Timer } from "../storage/env/mod.ts";
+import {
+  type DescriptorReserve,
+  type Logger,
+  PeriodicTask,
+  type Timer,
+} from "../storage/env/mod.ts";
 import type { Assembly } from "./assemble.ts";
 import type { ServerConfig } from "./config/config.ts";
 import type { Credentials } from "./config/credentials.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
 import type { EtcdPort } from "./etcd/port.ts";
-import { ApiListener } from "./http/api_listener.ts";
+import { ApiListener, type ListenerTls } from "./http/api_listener.ts";
+import { IdleConnections, openDescriptorCount } from "./http/idle_connections.ts";
 import { setNoDelay } from "./http/no_delay.ts";
 import type { Handler } from "./middleware/page_access.ts";
 import type { WorkerPlan } from "./threads/front_count.ts";
@@ -18,6 +24,7 @@ import { splitUrl } from "./wire/url.ts";
 
 /** How long a shutdown lets clients read their last responses. */
 const readMsMax = 2_000;
+const idleCheckMs = 100;
 /** Health checks by which load balancers choose a node. */
 const healthPaths: readonly string[] = ["/readyz", "/readyz/replicas", "/leader", "/replica"];
 
@@ -36,6 +43,10 @@ export class Listeners {
   readonly #options: ListenersOptions;
   #api: ApiListener | Fronts | undefined;
   #etcd: EtcdPort | undefined;
+  #tls: ListenerTls = {};
+  #idleConnections: IdleConnections | undefined;
+  /** The last reopening of the API's port. */
+  #reopened: Promise<unknown> = Promise.resolve();
 
   constructor(options: ListenersOptions) {
     this.#options = options;
@@ -68,12 +79,17 @@ export class Listeners {
     const address = parseHostPort(listen);
     if (address === undefined) throw new TypeError(`Invalid listen address ${listen}`);
     const Listener = workerCount === 0 ? ApiListener : Fronts;
+    this.#tls = tls ?? {};
     try {
       this.#api = new Listener({
         hostname: address.host,
         port: address.port,
-        tls: tls ?? {},
-        reserve,
+        tls: this.#tls,
+        // Connections that have used up the memory are treated like those that have used up the descriptors.
+        reserve: {
+          fill: (path) => this.#idleConnections?.isFull !== true && reserve.fill(path),
+          release: () => reserve.release(),
+        },
         directory: config.word("dataDir"),
         handle: this.#options.handle,
         isOutOfMemory: () => isOutOfMemory(assembly()),
@@ -143,26 +159,55 @@ export class Listeners {
   }
 
   /** Prepares the ports for the clients of a node that is ready. */
-  beginServing({ requests }: Assembly): void {
+  beginServing(assembly: Assembly): void {
     const { config, reserve } = this.#options;
     // The listener fills the reserve periodically, but the clients of a restarted node all connect at once.
     if (this.#api !== undefined) reserve.fill(config.word("dataDir"));
-    this.#etcd?.open(requests);
+    this.#etcd?.open(assembly.requests);
+    if (this.#api !== undefined) this.#boundIdleConnections(assembly);
   }
 
   /** Uses another certificate for new connections. */
   async renewCertificate(
-    { clock, requests: { bodies } }: Assembly,
+    assembly: Assembly,
     tls: NonNullable<Credentials["tls"]>,
   ): Promise<void> {
-    // The port is reopened. The body reader must know which uploads began on the old listener.
-    bodies.listenerClosedAtMs = Infinity;
-    try {
-      await this.#api?.renew(tls);
-      this.#etcd?.listener.renew(tls);
-    } finally {
-      bodies.listenerClosedAtMs = clock.monotonicMs();
-    }
+    await this.#reopen(assembly, tls);
+    this.#etcd?.listener.renew(tls);
+  }
+
+  /** Reopens the API's port, which closes its idle connections. */
+  #reopen({ clock, requests: { bodies } }: Assembly, tls?: ListenerTls): Promise<void> {
+    const reopened = this.#reopened.then(async () => {
+      // The body reader must know which uploads began on the old listener.
+      bodies.listenerClosedAtMs = Infinity;
+      try {
+        await this.#api?.renew(tls ?? this.#tls);
+        this.#tls = tls ?? this.#tls;
+      } finally {
+        bodies.listenerClosedAtMs = clock.monotonicMs();
+      }
+    });
+    this.#reopened = reopened.catch(() => {});
+    return reopened;
+  }
+
+  #boundIdleConnections(assembly: Assembly): void {
+    const { clock, logger, requests: { admission, context, places, streams, watches } } = assembly;
+    const directory = this.#options.config.word("dataDir");
+    const idle = this.#idleConnections = new IdleConnections({
+      guard: admission.memory,
+      isTls: this.#isHttps,
+      unusedCount: () => openDescriptorCount(directory) - places.used - streams.used - watches.used,
+      closeIdle: (count) =>
+        this.#reopen(assembly).then(
+          () => logger.log("warn", "idle_connections_closed", { count }),
+          // The listener has tried until it succeeded.
+          () => {},
+        ),
+    });
+    const run = (): Promise<void> | undefined => idle.check(clock.monotonicMs());
+    new PeriodicTask({ clock, periodMs: idleCheckMs, run, signal: context.closing }).start();
   }
 
   /** Stops accepting connections, and resolves once the open ones have closed. */

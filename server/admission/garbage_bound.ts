@@ -137,7 +137,8 @@ export function memoryTrim(
     if (rss < memory.plan.resident.reclaim) return;
     // A node that starts no requests does not grow, while the memory of those that end becomes garbage.
     const isStopped = memory.isExhausted === true;
-    const isUrgent = isStopped || rss >= lowestBytes + memory.plan.garbageBytes;
+    const isUrgent = isStopped ||
+      rss >= Math.min(lowestBytes + memory.plan.garbageBytes, memory.plan.resident.displace);
     if (nowMs - trimmedAtMs < (isUrgent ? trimPauseMs.min : pauseMs)) return;
     pauseMs = isUrgent ? trimPauseMs.min : Math.min(2 * pauseMs, trimPauseMs.max);
     lowestBytes = rss;

@@ -28,6 +28,8 @@ const calmMs = 10_000;
 /** Part of the limit that may be transferred between two samples. */
 const stepRatio = 0.005;
 const sampleMs = 100;
+/** Memory that has been charged becomes resident within this time. */
+const settleMs = 1_000;
 
 /** The limit, and whether the process is near it. */
 export interface MemoryStatus {
@@ -56,6 +58,9 @@ export class MemoryGuard {
   /** The last growth, and the lowest resident size since. */
   #grownAtMs = -Infinity;
   #grownToBytes = 0;
+  #resident = { atMs: -Infinity, sizeBytes: 0 };
+  /** The most resident memory beyond the charges, in the current and the previous period of `settleMs`. */
+  readonly #uncharged = { period: -Infinity, sampledAtMs: -Infinity, nowBytes: 0, beforeBytes: 0 };
 
   constructor(limitBytes: number, readResidentBytes = (): number => Deno.memoryUsage().rss) {
     this.plan = memoryPlan(limitBytes);
@@ -103,6 +108,34 @@ export class MemoryGuard {
     const { garbageBytes, resident } = this.plan;
     if (sizeBytes < garbageBytes || hasJustCollected()) return;
     if (this.#readResidentBytes() + sizeBytes >= resident.stop) collectGarbage();
+  }
+
+  /** Returns a recent sample of the resident size. */
+  residentBytes(nowMs: number): number {
+    if (nowMs - this.#resident.atMs >= sampleMs / 4) {
+      this.#resident = { atMs: nowMs, sizeBytes: this.#readResidentBytes() };
+    }
+    return this.#resident.sizeBytes;
+  }
+
+  /**
+   * Returns the resident size once everything that has been charged is allocated. In a burst, charges run ahead of
+   * their allocations, so the rest of the process is taken to be as large as it recently was.
+   */
+  projectedBytes(nowMs: number, chargedBytes: number): number {
+    const sampleBytes = this.residentBytes(nowMs) - chargedBytes;
+    const uncharged = this.#uncharged;
+    if (uncharged.sampledAtMs !== this.#resident.atMs) {
+      const period = Math.floor(nowMs / settleMs);
+      if (period !== uncharged.period) {
+        uncharged.beforeBytes = period === uncharged.period + 1 ? uncharged.nowBytes : -Infinity;
+        uncharged.nowBytes = -Infinity;
+      }
+      uncharged.period = period;
+      uncharged.sampledAtMs = this.#resident.atMs;
+      uncharged.nowBytes = Math.max(uncharged.nowBytes, sampleBytes);
+    }
+    return Math.max(uncharged.nowBytes, uncharged.beforeBytes) + chargedBytes;
   }
 
   /** True while no request may start. */

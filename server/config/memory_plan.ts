@@ -37,6 +37,9 @@ const guaranteedPercents = {
   etcd_probes: 1,
   etcd_backlog: 2,
   etcd_deleted_keys: 2,
+  // These two use what the process has left; see `open_memory.ts`.
+  open: 0,
+  stream_chunks: 0,
 } as const;
 
 /** The name of a pool, as its metrics show it. */
@@ -50,7 +53,10 @@ export interface MemoryPlan {
   readonly parts: Readonly<
     Record<"runtime" | "storage" | "watchQueues" | "forwarded" | "pools" | "headroom", number>
   >;
-  /** The most that each pool may have. That of `work` is also the most that one request may need. */
+  /**
+   * The most that each pool may have. That of `work` is also the most that one request may need.
+   * `open` and `stream_chunks` may have more, while the resident size allows it.
+   */
   readonly poolBytesMax: Readonly<Record<PoolName, number>>;
   /** The pool for one kind of request from other nodes. */
   readonly forwardedBytes: number;
@@ -76,7 +82,9 @@ export interface MemoryPlan {
   /** The less memory a node has, the more often it waits for V8's helper threads. The launcher repeats the formula. */
   readonly helperNiceness: number;
   /** The resident sizes from which `garbage_bound.ts` and `memory_guard.ts` act on memory that no pool counts. */
-  readonly resident: Readonly<Record<"collect" | "reclaim" | "throttle" | "stop", number>>;
+  readonly resident: Readonly<
+    Record<"collect" | "reclaim" | "throttle" | "open" | "displace" | "stop", number>
+  >;
   /** Applies to reader threads, and separately to automatic HTTP workers. */
   readonly threadCount: number;
 }
@@ -97,6 +105,8 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
     headroom: total / 10,
   };
   const pools = Object.values(fixed).reduce((left, sizeBytes) => left - sizeBytes, total);
+  // About 50 MiB of the resident size are pages of the executable, which the kernel reclaims before it kills.
+  const stopBytes = Math.min(0.95 * total + 16 * mebibyte, total);
   return {
     limitBytes,
     parts: { ...fixed, pools: Math.max(16 * mebibyte, pools) },
@@ -112,6 +122,8 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
       etcd_probes: total / 64,
       etcd_backlog: Math.min(total / 64, 256 * mebibyte),
       etcd_deleted_keys: total / 20,
+      open: total / 8,
+      stream_chunks: total / 32,
     },
     // About four kinds are busy at once.
     forwardedBytes: Math.floor(fixed.forwarded / 4),
@@ -130,8 +142,9 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
       collect: total / 2,
       reclaim: Math.min(Math.max(0.6 * total, total - 400 * mebibyte), 0.8 * total),
       throttle: 0.8 * total,
-      // About 50 MiB of the resident size are pages of the executable, which the kernel reclaims before it kills.
-      stop: Math.min(0.95 * total + 16 * mebibyte, total),
+      open: stopBytes - total / 12,
+      displace: stopBytes - total / 40,
+      stop: stopBytes,
     },
     threadCount: Math.max(0, Math.floor(limitBytes / threadBytes) - 2),
   };

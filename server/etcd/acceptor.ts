@@ -27,6 +27,8 @@ export interface AcceptorOptions {
   readonly tls: Credentials["tls"];
   readonly connectionCountMax: number;
   readonly handshakeMs: number;
+  /** Counts the memory of a connection until the returned function is called; undefined if it does not fit. */
+  reserve?(): (() => void) | undefined;
   /** @param certifiedName The common name of the client's verified certificate. */
   onClient(socket: Socket, certifiedName: string | undefined): void;
   warn(event: string, fields: LogFields): void;
@@ -123,7 +125,7 @@ export class Acceptor {
   }
 
   #accept(socket: Socket): void {
-    const { connectionCountMax: limit, onClient, warn } = this.#options;
+    const { connectionCountMax: limit, onClient, warn, reserve } = this.#options;
     this.#hasAccepted = true;
     socket.on("error", () => {});
     const probe = this.#probe;
@@ -134,10 +136,17 @@ export class Acceptor {
       socket.destroy();
       return;
     }
+    const release = reserve?.();
+    if (reserve !== undefined && release === undefined) {
+      warn("etcd_connection_limit", { client: clientName(socket), limit: this.#sockets.size });
+      socket.destroy();
+      return;
+    }
     const ends = endsOf(socket);
     this.#sockets.add(socket);
     socket.setNoDelay(true).setKeepAlive(true, keepAliveMs).on("close", () => {
       this.#sockets.delete(socket);
+      release?.();
       if (this.#handshakes.get(ends)?.socket === socket) this.#handshakes.delete(ends);
     });
     if (this.#tlsServer === undefined) return onClient(socket, undefined);

@@ -11,6 +11,7 @@ import { runSteps, withTimeLimit } from "../../storage/env/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
 import { submit } from "../access/gate.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
+import { openMemoryShortage, openSizes } from "../middleware/open_memory.ts";
 import type { TimeLimited } from "../middleware/timeouts.ts";
 import { leaseIdOfEtcd, type Mutation, pause, ShardError, writeCountersOf } from "../node/mod.ts";
 import { committedOf } from "../routes/keys/commands.ts";
@@ -93,7 +94,7 @@ export class Candidacy {
     const { resources, context: { clock } } = exchange;
     // It watches its own key and the one ahead. `wait` counts one of the two.
     const count = 1 + Math.floor(messageSizeBytes / bytesPerWatch);
-    resources.admitStream("watches", count + 1);
+    resources.admitStream("watches", count + 1, openSizes.wait);
     const release = resources.countStream("watches", count);
     const failure = this.#failure(leader);
     const joining = changeKey(exchange, put).then(({ revision: version, createdAt }) => (
@@ -124,6 +125,7 @@ export class Candidacy {
     const limit: TimeLimited = {
       kind: "watch",
       endsAtMs: clientDeadlineMs,
+      onDisplaced: () => fail(openMemoryShortage("watches")),
       onTimeout(reason) {
         if (reason === "closing") fail(new RequestError("stopping", "The server is stopping"));
         else if (reason === "revoked") fail(tokenEnded());

@@ -17,7 +17,7 @@ import { ConnectionError, preface } from "../http2/frames.ts";
 import { MemoryAccount, MemoryBudget } from "../http2/memory.ts";
 import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
-import { Acceptor, clientName } from "./acceptor.ts";
+import { Acceptor, type AcceptorOptions, clientName } from "./acceptor.ts";
 import { Http1Connection } from "./http1.ts";
 import { type CallHost, ServedStream } from "./served_stream.ts";
 
@@ -31,7 +31,7 @@ const http2Start = preface.slice(0, "PRI ".length);
 const initialBudgetBytes = 16 * 1_048_576;
 
 /** Options of an {@linkcode EtcdListener}. */
-export interface ListenerOptions {
+export interface ListenerOptions extends Pick<AcceptorOptions, "reserve"> {
   readonly tls: Credentials["tls"];
   readonly connectionCountMax: number;
   /** For each HTTP/2 connection. */

@@ -7,6 +7,7 @@ import { countBuffer, Reservation } from "../../storage/env/mod.ts";
 import type { ServerConfig } from "../config/config.ts";
 import { formatHostPort, isLoopback, parseHostPort } from "../config/values.ts";
 import type { AppContext } from "../http/context.ts";
+import { type OpenMemory, openSizes } from "../middleware/open_memory.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { ShardError } from "../node/mod.ts";
 import type { RequestServer } from "../pipeline/request_server.ts";
@@ -29,6 +30,9 @@ export interface EtcdPort {
   open(server: RequestServer): void;
 }
 
+/** The tenant of a connection is unknown. */
+const connectionOwner = "etcd connections";
+
 /** Binds the port. @throws {Error} with a message of one line. */
 export async function listenForEtcd(
   config: ServerConfig,
@@ -39,10 +43,16 @@ export async function listenForEtcd(
   if (address === undefined) throw new TypeError(`Invalid listen address ${listen}`);
   const headers = { "retry-after": "1", connection: "close" };
   let handle: Handler = () => new Response(null, { status: 503, headers });
+  let open: OpenMemory | undefined;
   const listener = new EtcdListener({
     ...parts,
     connectionCountMax: config.number("etcdConnectionsMax"),
     streamCountMax: config.number("watchesMax") + config.number("requestsMax"),
+    reserve() {
+      if (open === undefined) return () => {};
+      const fits = open.hasRoom(connectionOwner, openSizes.etcdConnection);
+      return fits ? open.charge(connectionOwner, openSizes.etcdConnection) : undefined;
+    },
     handle: (request, connection) => handle(request, connection),
   });
   listener.isHolding = true;
@@ -57,6 +67,7 @@ export async function listenForEtcd(
     url,
     listener,
     open(server) {
+      open = server.open;
       const reservation = new Reservation(server.memory.etcd_connections);
       const bytesMin = listener.memory.limitBytes;
       listener.memory.onChange = (addedBytes) => {

@@ -59,7 +59,7 @@ export class ApiListener {
   readonly #look: ReturnType<typeof setInterval>;
   readonly #responses = new ResponseBatcher((run) => setImmediate(run));
   #server: Deno.HttpServer<Deno.NetAddr>;
-  /** Aborted to drop all connections, also those of retired servers. */
+  /** Aborted to drop the connections of the current server. The runtime throws if that has begun to shut down. */
   #connections = new AbortController();
   #isStopping = false;
   #isRenewing = false;
@@ -113,13 +113,14 @@ export class ApiListener {
     const [old, before] = [this.#server, this.#tls];
     const { port } = old.addr;
     this.#isRenewing = true;
+    this.#connections = new AbortController();
     const ended: Promise<void> = old.shutdown().finally(() => this.#retired.delete(ended));
     this.#retired.add(ended);
     this.#tls = tls;
     let failure: unknown;
     while (this.#server === old && !this.#isStopping) {
       try {
-        this.#server = this.#serve(port, this.#connections);
+        this.#server = this.#serve(port);
       } catch (error) {
         if (!(error instanceof Deno.errors.AddrInUse)) {
           failure = error;
@@ -133,7 +134,8 @@ export class ApiListener {
     if (failure !== undefined) throw failure;
   }
 
-  #serve(port: number, connections = new AbortController()): Deno.HttpServer<Deno.NetAddr> {
+  #serve(port: number): Deno.HttpServer<Deno.NetAddr> {
+    const connections = new AbortController();
     const { handle, logger } = this.#options;
     const server = Deno.serve({
       hostname: this.#hostname,

@@ -13,6 +13,7 @@
 import { type Freshness, ShardError, type Watch } from "../node/mod.ts";
 import { problemOf } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
+import { openSizes } from "../middleware/open_memory.ts";
 import type { StreamPacer } from "../middleware/stream_pacer.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 import { orderSizeBytesMax, timeoutMsDefault } from "../wire/limits.ts";
@@ -58,7 +59,7 @@ export async function answerWatch(
   const touched = exchange.touched = keys.map((key) => kv.storedKey(key));
   for (const key of touched) exchange.caller.rights.checkKey("read", key);
   // Each key takes a watch of the database.
-  exchange.resources.admitStream("watches", keys.length);
+  exchange.resources.admitStream("watches", keys.length, openSizes.stream);
   const stream = new WatchFrames(exchange, { ...parts, kv, keys, codec });
   await stream.begin();
   return new ReadableStream(stream, { highWaterMark: 0 });
@@ -109,7 +110,11 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
 
   /** Reads the first frame. @throws {ShardError} */
   async begin(): Promise<void> {
-    this.#countedOut = this.#exchange.resources.countStream("watches", this.#keys.length);
+    this.#countedOut = this.#exchange.resources.countStream(
+      "watches",
+      this.#keys.length,
+      openSizes.stream,
+    );
     this.#exchange.resources.http2?.completed?.catch(() => {}).then(() => this.#onSent());
     try {
       this.#frame = await this.#look({ kind: "linearizable" }, this.#exchange.deadlineMs);
@@ -143,6 +148,10 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   }
 
   onTimeout(): void {
+    this.#finish();
+  }
+
+  onDisplaced(): void {
     this.#finish();
   }
 

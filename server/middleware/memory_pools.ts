@@ -4,12 +4,8 @@
  * @module
  */
 import { MemoryPool, type PoolOptions } from "../../storage/env/mod.ts";
-import {
-  guaranteedBytes,
-  type MemoryPlan,
-  type PoolName,
-  poolNames,
-} from "../config/memory_plan.ts";
+import type { MemoryGuard } from "../admission/memory_guard.ts";
+import { guaranteedBytes, type PoolName, poolNames } from "../config/memory_plan.ts";
 import type { WorkerContext } from "../http/context.ts";
 
 export type MemoryPools = Readonly<Record<PoolName, MemoryPool>>;
@@ -26,10 +22,15 @@ const policies: Partial<Record<PoolName, Partial<PoolOptions>>> = {
     // It counts the bytes of `responses` again, and for as long as a stalled connection is open.
     spareBytes: () => Infinity,
   },
+  // A tenant's stalled streams must not stop those of another.
+  stream_chunks: { overdraft: { ratio: 1.25, afterMs: 0 }, spareBytes: () => Infinity },
   etcd_deleted_keys: { isShared: () => false },
 };
 
-/** The pools of requests. The others serve etcd's streams, which cannot wait, and which most nodes do not have. */
+/** The pools that follow the resident size, each with the part of its planned size that it has in any case. */
+const residentPools: Partial<Record<PoolName, number>> = { open: 1 / 8, stream_chunks: 1 };
+
+/** The pools of requests. The remaining ones serve etcd's streams, which cannot wait, and which most nodes do not have. */
 const requestPools: ReadonlySet<PoolName> = new Set(
   ["uploads", "work", "queries", "responses", "http2_responses"],
 );
@@ -37,7 +38,7 @@ const requestPools: ReadonlySet<PoolName> = new Set(
 /** Returns pools that follow the current plan. @param isShared Tells whether there are several tenants. */
 export function memoryPools(
   { clock, config, commons }: Pick<WorkerContext, "clock" | "config" | "commons">,
-  current: { readonly plan: MemoryPlan },
+  current: Pick<MemoryGuard, "plan" | "projectedBytes">,
   isShared: () => boolean,
 ): MemoryPools {
   const configuredBytes: Partial<Record<PoolName, number>> = {
@@ -54,12 +55,22 @@ export function memoryPools(
     );
   const capacityOf = (name: PoolName): number => {
     const { plan } = current;
+    const assuredRatio = residentPools[name];
+    if (assuredRatio !== undefined) {
+      const chargedBytes = pools.open.usedBytes + pools.stream_chunks.usedBytes;
+      // Streams that are open can still send when no more may open.
+      const residentBytesMax = name === "open" ? plan.resident.open : plan.resident.displace;
+      const leftBytes = residentBytesMax -
+        current.projectedBytes(clock.monotonicMs(), chargedBytes);
+      const assuredBytes = assuredRatio * plan.poolBytesMax[name];
+      return Math.floor(Math.max(assuredBytes, pools[name].usedBytes + leftBytes));
+    }
     let freeBytes = plan.parts.pools;
     for (const other of poolNames) {
       if (other === name) continue;
       if (requestPools.has(name)) {
         freeBytes -= claimedBytes(other);
-      } else {
+      } else if (!(other in residentPools)) {
         // Work soon returns what it has borrowed, so that is no reason to refuse a stream.
         freeBytes -= other === "work" ? guaranteedBytes(plan, other) : pools[other].usedBytes;
       }

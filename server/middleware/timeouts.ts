@@ -35,7 +35,9 @@ export interface TimeLimited {
   /** Place among all work. Set by {@linkcode Timeouts} alone. */
   place?: number;
   /** Set by {@linkcode Timeouts} alone. */
-  caller?: Pick<Caller, "isEnded">;
+  caller?: Pick<Caller, "isEnded"> & Partial<Pick<Caller, "tenant">>;
+  /** Set if the work may be ended for its memory. It is then called instead of `onTimeout`, and must not throw. */
+  onDisplaced?(): void;
   /** Must not throw. */
   onTimeout(reason: TimeoutReason): void;
 }
@@ -91,6 +93,17 @@ export class Timeouts {
   endRevoked(): void {
     for (const work of this.#works.filter(({ caller }) => caller?.isEnded)) {
       this.#end(work, "revoked");
+    }
+  }
+
+  /** Ends a part of the work that may be displaced, beginning with the tenants that use the most. */
+  displace(ratio: number, usedBy: (tenant: string) => number): void {
+    const works = this.#works.filter((work) => work.onDisplaced !== undefined);
+    const tenants = [...Map.groupBy(works, ({ caller }) => caller?.tenant ?? "")]
+      .sort(([left], [right]) => usedBy(left) - usedBy(right));
+    const keptCount = Math.floor((1 - ratio) * works.length);
+    for (const work of tenants.flatMap(([, own]) => own).slice(keptCount)) {
+      if (this.#take(work)) work.onDisplaced?.();
     }
   }
 

@@ -50,6 +50,11 @@ export class DescriptorReserve {
     return descriptor !== undefined;
   }
 
+  /** A lower bound of the open descriptors beside these, because each new one gets the lowest free number. */
+  get othersCount(): number {
+    return Math.max(0, Math.max(...this.#held) + 1 - this.#held.length);
+  }
+
   /** Gives all free. @returns `false` if there were none. */
   release(): boolean {
     const released = this.#held.splice(0);

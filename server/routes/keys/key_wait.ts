@@ -21,6 +21,7 @@ import {
 import { tokenEnded } from "../../access/caller.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
+import { openMemoryShortage } from "../../middleware/open_memory.ts";
 import type { TimeLimited } from "../../middleware/timeouts.ts";
 import { timeoutMsDefault, waitMsMax } from "../../wire/limits.ts";
 import { electionWaitMs } from "../../node/defaults.ts";
@@ -127,7 +128,7 @@ async function hadValue(exchange: Exchange, key: string, at: number): Promise<bo
 /**
  * Resolves with `waited`, or with "over" at the end of the time and once the client has gone.
  *
- * @throws {RequestError} `stopping`, `unauthorized`.
+ * @throws {RequestError} `overloaded`, `stopping`, `unauthorized`.
  */
 export async function inTime<Result>(
   { timeouts, caller, request: { signal } }: Exchange,
@@ -139,6 +140,7 @@ export async function inTime<Result>(
   const waiting: TimeLimited = {
     kind: "watch",
     endsAtMs,
+    onDisplaced: () => reject(openMemoryShortage("watches")),
     onTimeout(reason) {
       if (reason === "expired") return end();
       if (reason === "revoked") return reject(tokenEnded());

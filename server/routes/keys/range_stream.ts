@@ -23,6 +23,7 @@ import { tokenEnded } from "../../access/caller.ts";
 import type { WorkerContext } from "../../http/context.ts";
 import { type ProblemBody, problemBody, problemOf } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
+import { openSizes } from "../../middleware/open_memory.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/timeouts.ts";
 import type { RequestUsage } from "../../telemetry/request_usage.ts";
 import { entryLine } from "../../wire/entries.ts";
@@ -81,10 +82,11 @@ export async function openStream(
   const { at, freshness, range } = request;
   if (at !== undefined) await database.reach(at, { deadlineMs, range });
   const version = at ?? await database.fresh({ deadlineMs, freshness, range });
-  exchange.resources.admitStream("streams");
+  exchange.resources.admitStream("streams", 1, openSizes.stream);
   // Counted before it is held, or many could be admitted to one place.
   using unanswered = new DisposableStack();
-  unanswered.defer(exchange.resources.countStream("streams"));
+  unanswered.defer(exchange.resources.countStream("streams", 1, openSizes.stream));
+  const chunks = unanswered.use(exchange.resources.streamChunks());
   let stream: RangeStream | undefined = undefined;
   const hold = await database.hold({ kind: "stream", owner }, {
     version,
@@ -112,7 +114,12 @@ export async function openStream(
   timeouts.add(stream, exchange.caller);
   const body = new ReadableStream<Uint8Array<ArrayBuffer>>({
     start: (controller) => stream.start(controller),
-    pull: (controller) => exchange.resources.admitChunk(() => stream.pull(controller)),
+    async pull(controller): Promise<void> {
+      // The client is not idle while it waits for the server.
+      stream.endsAtMs = Infinity;
+      await chunks.admit();
+      await exchange.resources.admitChunk(async () => chunks.count(await stream.pull(controller)));
+    },
     cancel: () => stream.cancel(),
   }, { highWaterMark: 1 });
   return exchange.answer(200, type, body);
@@ -177,7 +184,7 @@ export class RangePieces implements Pieces {
 }
 
 /** One stream, as the source of a `ReadableStream`. */
-class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
+class RangeStream implements TimeLimited {
   readonly kind = "stream";
   endsAtMs: number;
   readonly #context: WorkerContext;
@@ -231,9 +238,12 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     if (this.#problem !== undefined) this.#closeWith(this.#problem);
   }
 
-  async pull(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): Promise<void> {
+  /** Sends the next piece, and returns its size. */
+  async pull(
+    controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>,
+  ): Promise<number> {
     // It may have ended while it waited for admission.
-    if (this.#isEnded) return;
+    if (this.#isEnded) return 0;
     const { clock, logger } = this.#context;
     try {
       let entries = await this.#nextPiece();
@@ -242,16 +252,18 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
         await clock.yield();
         entries = await this.#nextPiece();
       }
-      if (this.#isEnded) return;
+      if (this.#isEnded) return 0;
       let lines = "";
       for (const entry of entries) lines += entryLine(entry, this.#request);
       this.#usage.streamed(lines.length);
       if (lines !== "") controller.enqueue(encoder.encode(lines));
       if (this.#pieces.isOver && this.#end()) controller.close();
+      return lines.length;
     } catch (error) {
       const { problem, isOurs } = problemOf(error);
       if (isOurs) logger.log("error", "stream_failed", { error: String(error) });
       this.#fail(problem);
+      return 0;
     }
   }
 

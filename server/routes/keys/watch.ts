@@ -12,6 +12,7 @@ import { type KeyRange, ShardError, touchesPrefix } from "../../node/mod.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
+import { openSizes } from "../../middleware/open_memory.ts";
 import { readProblems, workerRoute } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { StreamPacer } from "../../middleware/stream_pacer.ts";
@@ -88,9 +89,9 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
       if (hasState) await database.fresh({ deadlineMs: exchange.deadlineMs });
       else await confirmCurrent(exchange, range);
       await reachStart(exchange, { from, range });
-      exchange.resources.admitStream("watches");
+      exchange.resources.admitStream("watches", 1, openSizes.stream);
       // Counted before it is open, or many could be admitted to one place.
-      const onEnd = exchange.resources.countStream("watches");
+      const onEnd = exchange.resources.countStream("watches", 1, openSizes.stream);
       using unanswered = new DisposableStack();
       unanswered.defer(onEnd);
       const { owner } = exchange;
@@ -111,6 +112,7 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
         onEnd,
         state,
         usage: exchange.usage,
+        chunks: exchange.resources.streamChunks(),
       };
       const stream = new WatchStream(context, parts);
       unanswered.move();

@@ -14,6 +14,7 @@ import type { Watch, WatchBatch, WatchEvent, WatchRequest } from "../../node/mod
 import type { WorkerContext } from "../../http/context.ts";
 import { problemOf } from "../../wire/errors.ts";
 import { joinBytes } from "../../middleware/body.ts";
+import { type StreamChunks, unknownSizeBytes } from "../../middleware/stream_chunks.ts";
 import type { PacedStream, StreamPacer } from "../../middleware/stream_pacer.ts";
 import type { RequestUsage } from "../../telemetry/request_usage.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/timeouts.ts";
@@ -32,6 +33,7 @@ export interface WatchStreamParts {
   /** True if events show values to the byte. */
   readonly isExact?: boolean;
   readonly usage: RequestUsage;
+  readonly chunks: StreamChunks;
   readonly pacer: StreamPacer;
   readonly timeouts: Timeouts;
   /** Returns the oldest version after which a new watch may begin. */
@@ -50,6 +52,8 @@ export interface WatchedState {
 
 const eventOverheadBytes = 128;
 const chunkSizeBytesTarget = 65_536;
+/** The charge for an open watch covers smaller chunks. */
+const uncountedBytesMax = 2_048;
 /** Keeping the bytes of more events for other watches would take several times their size. */
 const sharedCountMax = 8_192;
 const encoder = new TextEncoder();
@@ -61,6 +65,8 @@ const streamStart = "retry: 1000\n\n";
 const streamStopping = ": stopping\n\n";
 /** The client comes back as well: with a new secret, or to be refused. */
 const streamRevoked = ": unauthorized\n\n";
+/** The node needs the memory. The client comes back, to this node or another. */
+const streamDisplaced = ": overloaded\n\n";
 
 /** Events of a watch, as the source of a `ReadableStream`. */
 export class WatchStream
@@ -109,6 +115,10 @@ export class WatchStream
     }));
   }
 
+  onDisplaced(): void {
+    this.#finish(streamDisplaced);
+  }
+
   start(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): void {
     this.#controller = controller;
     const first = this.#state === undefined ? progressText(this.#sentVersion) : "";
@@ -121,8 +131,9 @@ export class WatchStream
     this.endsAtMs = Infinity;
     if (this.#isPulled) return;
     this.#isPulled = true;
+    this.#parts.chunks.count(0);
     if (this.#state !== undefined) this.#sendState(this.#state).catch(this.#fail);
-    else if (this.#position < this.#events.length) this.#sendEvents();
+    else if (this.#position < this.#events.length) this.#sendInTurn();
     else if (this.#isPaced) this.#parts.pacer.wait(this);
     else this.#ask(-1);
   }
@@ -142,6 +153,8 @@ export class WatchStream
   /** Sends a piece of the state, and at its end the id with which the client can come back. */
   async #sendState(state: WatchedState): Promise<void> {
     const { pieces } = state;
+    await this.#parts.chunks.admit();
+    if (this.#isEnded) return;
     const entries = await pieces.next();
     if (this.#isEnded) return;
     const { withPrevious, isExact } = this.#parts;
@@ -196,7 +209,7 @@ export class WatchStream
         }
         this.#position = 0;
         this.#batchSizeBytes = 0;
-        this.#sendEvents();
+        this.#sendInTurn();
     }
   }
 
@@ -205,6 +218,22 @@ export class WatchStream
     if (isOurs) this.#context.logger.log("error", "watch_failed", { error: String(error) });
     this.#finish(`: ${problem.code}\n\n`);
   };
+
+  /** Sends the next events once there is memory for their chunk. */
+  #sendInTurn(): void {
+    let sizeBytes = 0;
+    for (
+      let at = this.#position;
+      at < this.#events.length && sizeBytes < chunkSizeBytesTarget;
+      at++
+    ) {
+      const event = this.#events[at];
+      sizeBytes += event.isPreviousDeferred ? unknownSizeBytes : sizeOf(event);
+    }
+    const waiting = sizeBytes > uncountedBytesMax ? this.#parts.chunks.admit(sizeBytes) : undefined;
+    if (waiting === undefined) return this.#sendEvents();
+    waiting.then(() => this.#isEnded || this.#sendEvents()).catch(this.#fail);
+  }
 
   /** Sends events, up to a good size for one write. @param completed Take the place of the next events. */
   #sendEvents(completed?: WatchEvent[]): void {
@@ -244,8 +273,7 @@ export class WatchStream
       if (next === undefined) break;
       const event = next.isPreviousDeferred ? await previousValues.complete(next) : next;
       completed.push(event);
-      sizeBytes += eventOverheadBytes + event.key.length + (event.value?.bytes.length ?? 0) +
-        (event.previous?.bytes.length ?? 0);
+      sizeBytes += sizeOf(event);
     }
     if (!this.#isEnded) this.#sendEvents(completed);
   }
@@ -260,6 +288,7 @@ export class WatchStream
     const { clock, config } = this.#context;
     this.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
     this.#isPulled = false;
+    this.#parts.chunks.count(bytes.length > uncountedBytesMax ? bytes.length : 0);
     this.#controller?.enqueue(bytes);
   }
 
@@ -282,6 +311,7 @@ export class WatchStream
     this.#state?.release();
     this.#parts.timeouts.remove(this);
     this.#parts.watch.close();
+    this.#parts.chunks[Symbol.dispose]();
     this.#parts.onEnd();
     return true;
   }
@@ -300,6 +330,11 @@ export function eventBytes(event: WatchEvent, shape: EventShape): Uint8Array<Arr
   const slot = (shape.isExact ? 4 : 0) + (shape.withPrevious ? 2 : 0) + (shape.isCommitEnd ? 1 : 0);
   const slots = event.shown ??= new Array(8);
   return slots[slot] ??= encoder.encode(eventText(event, shape));
+}
+
+function sizeOf({ key, value, previous }: WatchEvent): number {
+  return eventOverheadBytes + key.length + (value?.bytes.length ?? 0) +
+    (previous?.bytes.length ?? 0);
 }
 
 function eventText(event: WatchEvent, shape: EventShape): string {

@@ -151,3 +151,38 @@ Deno.test("a listener that is out of memory drops its connections, and listens a
     await listener.shutdown();
   }
 });
+
+Deno.test("a listener that has been reopened keeps its streams, and can drop its new connections", async () => {
+  let dropCount = 0;
+  const streams: ReadableStreamDefaultController<Uint8Array>[] = [];
+  const listener = new ApiListener({
+    hostname: "127.0.0.1",
+    port: 0,
+    tls: {},
+    reserve: { fill: () => true, release: () => true },
+    directory: "",
+    handle: () =>
+      new Response(
+        new ReadableStream({
+          start(stream) {
+            streams.push(stream);
+            stream.enqueue(new Uint8Array(1));
+          },
+        }),
+      ),
+    isOutOfMemory: () => dropCount-- > 0,
+    logger: () => undefined,
+  });
+  try {
+    const url = `http://127.0.0.1:${listener.address.port}`;
+    const old = await fetch(url);
+    await listener.renew({});
+    const recent = await fetch(url);
+    dropCount = 1;
+    await rejects(recent.bytes());
+    streams[0].close();
+    equal((await old.bytes()).length, 1);
+  } finally {
+    await listener.shutdown();
+  }
+});
