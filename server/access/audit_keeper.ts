@@ -8,10 +8,12 @@
  */
 import { type AuditSeal, endedSealMicros } from "../node/mod.ts";
 import {
+  coverageMark,
   DiskError,
   errorText,
   ignoring,
   type JobState,
+  raceWindow,
   type Timer,
 } from "../../storage/env/mod.ts";
 import type { AppContext, TrailPlace } from "../http/context.ts";
@@ -119,12 +121,14 @@ export class SealKeeper {
       const found = kept === undefined || isBroken ? [] : [kept.digest];
       this.#tied = [last.seal, ...found, ...this.#tied].slice(0, 8);
       const seal = { node, nodeId, trail: last.trail, line: last.line, digest: last.seal };
+      await raceWindow("audit seal");
       const outcome = await cluster.run(
         { kind: "access", change: { step: "seal", seal, after: kept?.digest, isBroken } },
         { deadlineMs: clock.monotonicMs() + timeoutMs },
       );
       this.#failure = outcome.isDone ? undefined : outcome.reason;
       if (outcome.isDone) return;
+      coverageMark("race lost: audit seal", outcome.code === "changing");
       logger.log("debug", "seal_not_kept", { reason: outcome.reason });
     } catch (error) {
       this.#failure = errorText(error);

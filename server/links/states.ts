@@ -15,7 +15,13 @@
  *
  * @module
  */
-import { type Clock, type Deadline, Semaphore } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  coverageMark,
+  type Deadline,
+  raceWindow,
+  Semaphore,
+} from "../../storage/env/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { CommandResult } from "../../sharding/shard/model/command_result.ts";
 import type { Link } from "../../sharding/shard/commands/link.ts";
@@ -369,6 +375,7 @@ export class States {
       bytes: new TextEncoder().encode(is.jsonOf(next[name])),
     }));
     const settingsVersion = this.settings.version;
+    if (changes.length > 0) await raceWindow("link state");
     const version = await this.#run({ kind: "link", settingsVersion, states, changes });
     if (next.taken !== undefined && changes.length > 0) {
       const around = { before: this.taken.knowledge, after: next.taken.knowledge };
@@ -433,6 +440,7 @@ export class States {
       if (result?.outcome !== "committed") this.#isStale = true;
     }
     if (result.outcome === "committed") return result.version;
+    coverageMark("race lost: link state", result.outcome === "condition_failed");
     if (result.outcome !== "refused") throw new StaleError();
     throw catalogRefusal(result);
   }

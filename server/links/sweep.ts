@@ -9,7 +9,13 @@
  *
  * @module
  */
-import { type Clock, JobTracker, type Logger } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  coverageMark,
+  JobTracker,
+  type Logger,
+  raceWindow,
+} from "../../storage/env/mod.ts";
 import { linkedKeyOf, linkSpaces } from "../../storage/mod.ts";
 import { eventOf } from "../backup/archive_event.ts";
 import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
@@ -90,11 +96,13 @@ export class Sweep {
         states: [],
         changes,
       } as const;
+      await raceWindow("link cleanup");
       const { outcome } = await database.run(command, within(commitMsMax)).catch((error) => {
         const isLarge = error instanceof ShardError && error.code === "request_too_large";
         if (isLarge) this.#keyCountMax = Math.ceil(this.#keyCountMax / 2);
         throw error;
       });
+      coverageMark("race lost: link cleanup", outcome === "condition_failed");
       if (outcome !== "committed") return false;
     }
     const open = dueKeyOf(at + 1, "");

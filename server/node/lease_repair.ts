@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { batchesOf, type Logger } from "../../storage/env/mod.ts";
+import { batchesOf, coverageMark, type Logger, raceWindow } from "../../storage/env/mod.ts";
 import type {
   Check,
   CommandResult,
@@ -88,7 +88,9 @@ export class LeaseRepair {
       if ((await database.get(key, deadline())).value?.lease !== lease) return;
       // An ID of etcd may have been granted again, and the key written under it.
       const checks = isEtcdLease(lease) ? [{ key, version: value.version }] : [];
+      await raceWindow("lease repair");
       result = await commit({ op: "lease", action: "release", key, lease }, checks);
+      coverageMark("race lost: lease repair", result.outcome === "check_failed");
       if (result.outcome === "check_failed") return await this.#repair(key, deadline);
       if (result.outcome === "committed") this.#deletedCount++;
     }

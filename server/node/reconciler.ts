@@ -10,7 +10,13 @@
  *
  * @module
  */
-import type { Clock, Logger, Random } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  coverageMark,
+  type Logger,
+  raceWindow,
+  type Random,
+} from "../../storage/env/mod.ts";
 import type {
   Reconciliation,
   ReconciliationChange,
@@ -176,6 +182,9 @@ export class Reconciler {
 
   async #record(change: ReconciliationChange): Promise<boolean> {
     const { control } = this.#config.parts;
-    return (await control.propose({ kind: "reconcile", change }, this.#deadline)).isDone;
+    await raceWindow("reconciliation");
+    const { isDone } = await control.propose({ kind: "reconcile", change }, this.#deadline);
+    coverageMark("race lost: reconciliation", !isDone);
+    return isDone;
   }
 }

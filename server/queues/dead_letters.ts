@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { coverageMark, raceWindow } from "../../storage/env/mod.ts";
 import type { Check, KeyRange } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { markedId, markersOf, recordKey } from "./formats/job_keys.ts";
@@ -87,14 +88,18 @@ export async function buryExpired(
           await store.clock.sleep(Math.min(waitMs, gracePollMs));
           await database.fresh(present);
         }
-        return void await move(store, job, target, { isMaintenance: true });
+        await raceWindow("queue burial");
+        const { outcome } = await move(store, job, target, { isMaintenance: true });
+        return coverageMark("race lost: queue burial", outcome === "check_failed");
       }
-      await store.submit({
+      await raceWindow("queue marker sweep");
+      const { outcome } = await store.submit({
         kind: "transaction",
         checks: [{ key: prefix + id, version: job?.entry.version ?? null }],
         mutations: [{ op: "delete", key }],
         reads: [],
       }, { purpose: "maintenance" });
+      coverageMark("race lost: queue marker sweep", outcome === "check_failed");
     }),
   );
   const { key: lastKey } = entries[entries.length - 1];

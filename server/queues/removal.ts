@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { coverageMark, raceWindow } from "../../storage/env/mod.ts";
 import type { Check, Mutation, RequestIdentity } from "../node/mod.ts";
 import { parseRecord, recordsOf } from "./formats/job_keys.ts";
 import { deadFolder, itemRoleOf } from "./formats/queue_item.ts";
@@ -143,6 +144,7 @@ export async function sweepRecords(
     const isSettled = version + settledMicros <= database.versionNow && isLocal(record);
     if (!isSettled || parseRecord(record) === undefined) return false;
     if (await recordedJob(store, { prefix, record }, { deadlineMs }) !== undefined) return false;
+    await raceWindow("queue record sweep");
     // A move rewrites the record, so this check also covers the item.
     const { outcome } = await store.submit({
       kind: "transaction",
@@ -150,6 +152,7 @@ export async function sweepRecords(
       mutations: [{ op: "delete", key }],
       reads: [],
     }, { purpose: "maintenance" });
+    coverageMark("race lost: queue record sweep", outcome === "check_failed");
     return outcome === "committed";
   }));
   const next = hasMore ? `${entries[entries.length - 1].key}\0` : undefined;

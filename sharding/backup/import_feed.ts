@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Clock, invariant } from "../../storage/env/mod.ts";
+import { type Clock, coverageMark, invariant, raceWindow } from "../../storage/env/mod.ts";
 import type { Catalog } from "../../storage/mod.ts";
 import { ShardError, type ShardErrorCode } from "../shard/model/errors.ts";
 import { type Command, encodeCommand, type ImportCommand } from "../shard/commands/command.ts";
@@ -143,10 +143,12 @@ export class ImportFeed {
   async #attempt(command: ImportCommand): Promise<string | undefined> {
     const { leader, clock } = this.#config;
     const offer = replayOffer(command);
+    if (command.writes.length > 0) await raceWindow("standby import");
     try {
       const result = await leader.runStep(offer, { deadlineMs: clock.monotonicMs() + importMsMax });
       if (result.outcome === "blocked") return "its versions are ahead of the local clock";
       if (result.outcome === "committed") return undefined;
+      coverageMark("race lost: standby import");
       invariant(
         result.outcome === "condition_failed",
         () => `Unexpected outcome of an import: ${result.outcome}`,

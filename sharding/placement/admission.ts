@@ -12,6 +12,7 @@
  *
  * @module
  */
+import { coverageMark, raceWindow } from "../../storage/env/mod.ts";
 import { ConsensusError, isCallFailure, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import { memberOfId, type MetaState } from "../cluster/state/meta_state.ts";
@@ -131,7 +132,9 @@ export async function tellMoved(
   const floor = { index: group.statistics().commitIndex, term };
   const question = { step: "moved", groupId, revision, floor } as const;
   const call = { kind: movedKind, group: metaGroup, question };
-  await calls.atLeaderOnce(call, { deadlineMs, effect: "idempotent" });
+  await raceWindow("move end");
+  const outcome = await calls.atLeaderOnce(call, { deadlineMs, effect: "idempotent" });
+  coverageMark("race lost: move end", outcome?.isDone === false);
   return true;
 }
 

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { Deadline } from "../../storage/env/mod.ts";
+import { coverageMark, type Deadline, raceWindow } from "../../storage/env/mod.ts";
 import type { NodeId } from "../../consensus/mod.ts";
 import { machineOf, oneOnEach } from "../cluster/state/machines.ts";
 import type { AdminCommand, AdminOutcome, MoveView } from "../cluster/state/member.ts";
@@ -159,9 +159,11 @@ export async function beginMoves(
     ...plan,
     reason: `${what}: ${why}`,
   } as const;
+  await raceWindow("move plan");
   const outcome = options.isDry === true
     ? applyMeta(state, { kind: "place", change }, 0).outcome
     : await proposeMeta(parts, { kind: "place", change }, { deadlineMs: options.deadlineMs });
+  coverageMark("race lost: move plan", !outcome.isDone && outcome.code === "changing");
   return outcome.isDone ? { isDone: true, moves } : outcome;
 }
 

@@ -27,7 +27,7 @@
  * @module
  */
 import { ConsensusError, PeerCallError } from "../../consensus/mod.ts";
-import type { Clock, Logger } from "../../storage/env/mod.ts";
+import { type Clock, coverageMark, type Logger, raceWindow } from "../../storage/env/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import type { NodeIdentity } from "../cluster/directory/identity.ts";
 import type { MetaMachine } from "../cluster/directory/meta_machine.ts";
@@ -291,6 +291,7 @@ export class Resharder {
       if (isLasting) await this.#propose({ step: "cancel", epoch, reason: failure.message });
       throw error;
     }
+    await raceWindow("resharding");
     await this.#propose({ step: "end", epoch });
   }
 
@@ -329,7 +330,9 @@ export class Resharder {
   /** Returns false if the shards have changed meanwhile. */
   async #propose(change: ShardsChange): Promise<boolean> {
     const command = { kind: "shards", change } as const;
-    return (await this.#config.control.propose(command, this.#deadline())).isDone;
+    const { isDone } = await this.#config.control.propose(command, this.#deadline());
+    coverageMark("race lost: resharding", !isDone);
+    return isDone;
   }
 
   /** Logs a failure of the world. @throws Anything else. */

@@ -91,6 +91,10 @@ export const buggifyPoints = [
   "sync_piece_small",
   /** A sweep for lagging watches takes long enough to hand out partial pieces. */
   "watch_sweep_long",
+  /** A lease with two members is swept, as one with 64 is. */
+  "lease_swept_early",
+  /** The records and markers of a queue's jobs are swept after a second, instead of 30. */
+  "queue_swept_early",
 ] as const;
 
 /** One of {@linkcode buggifyPoints}. */
@@ -100,11 +104,20 @@ export type BuggifyPoint = typeof buggifyPoints[number];
 export const simulation: {
   takesRareWay?: (point: BuggifyPoint) => boolean;
   onMark?: (name: string) => void;
+  onRaceWindow?: (name: string) => Promise<void> | undefined;
 } = {};
 
 /** Marks a rare path. A seed sweep finds the names, which must be literals, and reports those it never reached. */
 export function coverageMark(name: string, isReached = true): void {
   if (isReached) simulation.onMark?.(name);
+}
+
+/**
+ * Stands between a background job's read and the commit that checks it, so that a test can hold the job there. The
+ * failed check has the coverage mark `race lost: NAME`, which `tests/sim/races/` must reach.
+ */
+export function raceWindow(name: string): Promise<void> | undefined {
+  return simulation.onRaceWindow?.(name);
 }
 
 /** Tells whether to take the rare way now. Always false outside of a simulation. */

@@ -4,7 +4,7 @@
  *
  * @module
  */
-export { buggify, coverageMark } from "./buggify.ts";
+export { buggify, coverageMark, raceWindow } from "./buggify.ts";
 export * from "./bytes.ts";
 export type { Clock, Deadline, Timer } from "./clock.ts";
 export { nextSocketPoll, ServingClock, SystemClock } from "./clock_system.ts";

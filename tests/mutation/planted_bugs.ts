@@ -46,6 +46,7 @@ import { portBugs } from "./port_bugs.ts";
 import { queryBugs } from "./query_bugs.ts";
 import { statisticsBugs } from "./statistics_bugs.ts";
 import { cipherBugs } from "./cipher_bugs.ts";
+import { raceBugs } from "./race_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { restoreBugs } from "./restore_bugs.ts";
@@ -668,6 +669,7 @@ export const nodeBugs: readonly PlantedBug[] = [
 export const plantedBugs: readonly PlantedBug[] = [
   ...nodeBugs,
   ...raftBugs,
+  ...raceBugs,
   ...replicaBugs,
   ...restoreBugs,
   ...clusterBugs,

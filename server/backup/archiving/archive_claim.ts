@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { coverageMark, raceWindow } from "../../../storage/env/mod.ts";
 import {
   type ArchiveState,
   type EventText,
@@ -69,5 +70,8 @@ export async function changeArchive(
   },
 ): Promise<boolean> {
   const command = { kind: "archive", change: { target, epoch, past, set }, event } as const;
-  return (await control.propose(command, { deadlineMs: clock.monotonicMs() + limitMs })).isDone;
+  await raceWindow("archive state");
+  const { isDone } = await control.propose(command, { deadlineMs: clock.monotonicMs() + limitMs });
+  coverageMark("race lost: archive state", !isDone);
+  return isDone;
 }

@@ -4,7 +4,7 @@
  * @module
  */
 import type { ObjectStore } from "../../../storage/mod.ts";
-import type { Deadline } from "../../../storage/env/mod.ts";
+import { type Deadline, raceWindow } from "../../../storage/env/mod.ts";
 import {
   type ClusterRole,
   commitWriteFence,
@@ -57,6 +57,7 @@ export class FencingRecord {
     // A fence names its successor in ASCII, and an empty name lifts it.
     const successor = outcome === "fenced" ? failover.successor.replace(/[^ -~]/g, "?") : "";
     await commitWriteFence(leaders(), { id: fenceId, successor }, { ...options, clock });
+    await raceWindow("fence");
     await this.change({ step: "settle", fenceId, outcome }, options);
   }
 }

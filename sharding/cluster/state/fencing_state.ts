@@ -10,6 +10,7 @@
  *
  * @module
  */
+import { coverageMark } from "../../../storage/env/mod.ts";
 import type { PromotionRecord } from "../../../storage/mod.ts";
 
 /** A promotion record, and its place. */
@@ -86,9 +87,11 @@ export function withFencing(
       };
     }
     case "settle":
-      return failover?.fenceId === change.fenceId && failover.outcome === change.outcome
-        ? { fencing: { ...fencing, failover: { ...failover, isSettled: true } } }
-        : { fencing };
+      if (failover?.fenceId === change.fenceId && failover.outcome === change.outcome) {
+        return { fencing: { ...fencing, failover: { ...failover, isSettled: true } } };
+      }
+      coverageMark("race lost: fence");
+      return { fencing };
     case "dismiss": {
       const added = change.clusterIds.filter((id) => !dismissedIds.includes(id));
       if (added.length === 0) return { fencing };

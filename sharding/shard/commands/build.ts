@@ -15,6 +15,7 @@
  *
  * @module
  */
+import { coverageMark } from "../../../storage/env/mod.ts";
 import { endOfPrefix } from "../../../storage/mod.ts";
 import { indexOfVersion, isBeingBuilt } from "../model/declarations.ts";
 import { noKeys, skippedPerStep } from "./footprint.ts";
@@ -64,7 +65,10 @@ export const build: CommandKind<Build> = {
   *apply(step, commit) {
     const { store, version, locks, catalog } = commit;
     const index = indexOfVersion(catalog, step.indexVersion);
-    if (index?.position !== step.position || !isBeingBuilt(index)) return commit.committed();
+    if (index?.position !== step.position || !isBeingBuilt(index)) {
+      coverageMark("race lost: index build step");
+      return commit.committed();
+    }
     let { arrayFields } = index;
     let position = step.end;
     let sizeBytes = 0;

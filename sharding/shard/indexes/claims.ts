@@ -28,6 +28,7 @@
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import {
+  coverageMark,
   finishSteps,
   latin1Decode,
   mapInSteps,
@@ -249,6 +250,9 @@ export class ClaimJudge {
         oversized.push([index, claimant]);
       }
       if ((role === "taker") === (index !== undefined)) continue;
+      // Only builds and sweeps commit claims without writes.
+      coverageMark("race lost: index build claim", this.#writes.size === 0 && role === "taker");
+      coverageMark("race lost: claim sweep", role === "rival" && taker === "");
       if (index === undefined || taker === "") notes.push({ role: "leaver", name, claimant });
       // A refusal goes before the end of another index's build.
       else if (clash === undefined || clash.index.wholeVersion === 0) {

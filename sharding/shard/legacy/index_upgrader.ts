@@ -13,7 +13,14 @@
  *
  * @module
  */
-import { type Clock, JobTracker, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  coverageMark,
+  JobTracker,
+  type Logger,
+  PeriodicTask,
+  raceWindow,
+} from "../../../storage/env/mod.ts";
 import { type Catalog, type DeclaredIndex, indexFlagsOf } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { queriedValueOf } from "../documents/whole_value.ts";
@@ -128,7 +135,9 @@ export class IndexUpgrader extends PeriodicTask {
   ): Promise<boolean> {
     const { database, logger, catalog } = this.#config;
     if (this.isStopped || catalog() === undefined) return false;
+    await raceWindow("index upgrade");
     const { outcome } = await database.run({ kind: "declare", declaration }, { deadlineMs });
+    coverageMark("race lost: index upgrade", outcome === "condition_failed");
     // An operator or another leader has changed the index.
     if (outcome === "condition_failed") return false;
     if (outcome !== "committed") throw new Error(`The declaration was rejected: ${outcome}`);

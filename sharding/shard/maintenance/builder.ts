@@ -10,7 +10,13 @@
  *
  * @module
  */
-import { type Clock, errorText, type JobState, type Logger } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  errorText,
+  type JobState,
+  type Logger,
+  raceWindow,
+} from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, endOfPrefix, ReadTask } from "../../../storage/mod.ts";
 import { encodeCommand } from "../commands/command.ts";
 import type { Build } from "../commands/build.ts";
@@ -178,6 +184,8 @@ export class IndexBuilder {
       await this.#unlessStopped(this.#config.declare(failure, clock.monotonicMs() + proposalMsMax));
       return lockedMs;
     }
+    if (takers.length > 0) await raceWindow("index build claim");
+    else await raceWindow("index build step");
     while (takers.length > 0 && !this.#stop.signal.aborted) {
       await this.#unlessStopped(this.#config.claim(takers.splice(0, stepClaimCountMax)));
     }
@@ -201,6 +209,7 @@ export class IndexBuilder {
     const catalog = await database?.catalog(options);
     const joined = catalog && indexOfVersion(catalog, index.version);
     if (joined === undefined || !isAtEnd(joined)) return othersMs;
+    await raceWindow("index build end");
     await database?.run({ kind: "declare", declaration: endOfBuild(index) }, options);
     return 0;
   }

@@ -10,7 +10,14 @@
  *
  * @module
  */
-import { type Clock, JobTracker, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  coverageMark,
+  JobTracker,
+  type Logger,
+  PeriodicTask,
+  raceWindow,
+} from "../../../storage/env/mod.ts";
 import type { Catalog, Partitioning } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { isTooOld } from "../model/declarations.ts";
@@ -84,7 +91,9 @@ export class PartitionKeeper extends PeriodicTask {
       const { prefix } = partition;
       if (this.#isTooSoon(prefix)) continue;
       const declaration = { action: "drop", prefix, foundAt } as const;
+      await raceWindow("partition drop");
       const result = await database.run({ kind: "declare", declaration }, { deadlineMs });
+      coverageMark("race lost: partition drop", result.outcome === "condition_failed");
       // The rule has changed, another node was faster, or the clock of this one is ahead.
       if (result.outcome === "condition_failed") return;
       if (result.outcome !== "committed") throw new Error(`It was refused: ${result.outcome}`);

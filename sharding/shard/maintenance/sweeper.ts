@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type Clock, JobTracker, type Logger } from "../../../storage/env/mod.ts";
+import { type Clock, JobTracker, type Logger, raceWindow } from "../../../storage/env/mod.ts";
 import { claimSpace, endOfPrefix } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { pause, untilStopped } from "../model/pause.ts";
@@ -99,6 +99,7 @@ async function sweepStep(start: string, config: SweepConfig): Promise<string | u
     // An array takes a hash for each element.
     if (held !== undefined && held.size > stepClaimCount) await clock.yield();
   }
+  if (stale.length > 0) await raceWindow("claim sweep");
   if (stale.length > 0 && maySweep(replica) && !config.signal.aborted) await config.claim(stale);
   return next;
 }

@@ -25,7 +25,12 @@
  *
  * @module
  */
-import { type ByteReader, type ByteWriter, UnknownFormatError } from "../../../storage/env/mod.ts";
+import {
+  type ByteReader,
+  type ByteWriter,
+  coverageMark,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
 import {
   arrayPathsFlag,
   byPrefix,
@@ -364,6 +369,7 @@ export function withDeclaration(
     case "end_build": {
       const { indexVersion, clash } = declaration;
       const index = indexes.find((one) => one.version === indexVersion && isBeingBuilt(one));
+      coverageMark("race lost: index build end", index === undefined);
       if (index === undefined) return catalog;
       const end = clash === undefined ? { wholeVersion: version, position: "" } : { clash };
       return { ...catalog, indexes: indexes.with(indexes.indexOf(index), { ...index, ...end }) };

@@ -20,10 +20,16 @@ export function withMarks(counts: Map<string, number>): Disposable {
 
 /** Returns the name of each mark in the source. @throws if one is not a literal, which would hide it from reports. */
 export function markNames(): string[] {
+  return sourceFiles().flatMap(({ path, text }) => marksIn(text, path));
+}
+
+/** Returns the files that may have marks, with their paths from the root of the repository. */
+export function sourceFiles(): { readonly path: string; readonly text: string }[] {
   return folders.flatMap((folder) =>
     readdirSync(root + folder, { recursive: true, encoding: "utf8" })
       .filter((path) => path.endsWith(".ts") && !path.endsWith("_test.ts")).sort()
-      .flatMap((path) => marksIn(readFileSync(`${root}${folder}/${path}`, "utf8"), path))
+      .map((name) => `${folder}/${name.replaceAll("\\", "/")}`)
+      .map((path) => ({ path, text: readFileSync(root + path, "utf8") }))
   );
 }
 

@@ -32,10 +32,18 @@ const thresholdShares: Partial<Record<BuggifyPoint, readonly number[]>> = {
   leaders_hashed: [1],
   sync_piece_small: [1],
   watch_sweep_long: [1, 3, 30],
+  lease_swept_early: [1, 1, 3],
+  queue_swept_early: [1, 1, 3],
   round_joined: [3, 3, 30],
   home_nearby: [3, 3, 30],
   round_settle_lost: [3, 30, 30],
 };
+
+/** Takes the rare way at one point every time, until it is disposed. */
+export function withRarity(point: BuggifyPoint): Disposable {
+  simulation.takesRareWay = (other) => other === point;
+  return { [Symbol.dispose]: () => delete simulation.takesRareWay };
+}
 
 /**
  * Turns some points on until it is disposed.

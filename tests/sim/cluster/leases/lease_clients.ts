@@ -190,7 +190,7 @@ export class LeaseClients {
     await this.#read(lease);
   }
 
-  /** Attaches keys, at times beside a contended key or one of another lease. Then it may detach or move one. */
+  /** Attaches keys, at times beside a contended key or one of another lease. Then it may detach, move or recreate one. */
   async #attach(lease: HeldLease, folder: string): Promise<void> {
     const { random } = this.#stage;
     const [kept, loose] = [`${folder}/kept`, `${folder}/loose`];
@@ -203,6 +203,14 @@ export class LeaseClients {
     const choice = random.below(6);
     if (choice < 2 && await this.#set(new Map([[loose, undefined]]))) this.#detached.push(loose);
     if (choice === 2 && await this.#set(new Map([[loose, other]]))) other.keys.push(loose);
+    if (choice === 3 || choice === 4) await this.#deleteAndAttach(loose, lease);
+  }
+
+  /** A sweep may find the key absent, and must not forget it once it is back. */
+  async #deleteAndAttach(key: string, lease: HeldLease): Promise<void> {
+    await this.#ask((database, options) => database.run({ kind: "delete", key }, options));
+    await sleep(this.#stage, this.#stage.random.below(100));
+    await this.#set(new Map([[key, lease]]));
   }
 
   /** Writes keys with their leases in one transaction. Returns true if it is acknowledged. */

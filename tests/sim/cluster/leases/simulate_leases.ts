@@ -6,6 +6,7 @@
 import type { ClusterStage } from "../cluster_clients.ts";
 import { PlainCluster } from "../plain_cluster.ts";
 import { plainStage } from "../plain_stage.ts";
+import { withRarity } from "../rarities.ts";
 import { drawJob } from "../resharding_operator.ts";
 import { drawItem } from "../workload_tools.ts";
 import { LeaseClients } from "./lease_clients.ts";
@@ -20,6 +21,7 @@ export interface LeaseReport {
 
 /** Runs one seed. */
 export async function simulateLeases(seed: number, faultCount: number): Promise<LeaseReport> {
+  using _ = withRarity("lease_swept_early");
   const roles = ["data", "data", "data"] as const;
   const leaderLayout = seed % 2 === 0 ? "spread" : undefined;
   using cluster = new PlainCluster(seed, {
