@@ -194,7 +194,9 @@ export async function clearStaleRecord(
 export function planEnqueue(
   store: QueueStore,
   job: NewJob,
-  { now, serial, anchor, plainVersion }: Naming & {
+  { now, serial, anchor, plainVersion, mayRenumber }: Naming & {
+    /** Set if a retry may have another serial. */
+    readonly mayRenumber?: boolean;
     readonly anchor: string | undefined;
     readonly plainVersion: number | undefined;
   },
@@ -208,7 +210,7 @@ export function planEnqueue(
     key,
     version: null,
   }));
-  const numbers = jobId === undefined ? [due] : [due, shift];
+  const numbers = jobId !== undefined ? [due, shift] : mayRenumber ? [due, 0, serial] : [due];
   return {
     key,
     transaction: {
@@ -236,8 +238,9 @@ export function planEnqueue(
       return isOwn ? undefined : { id: holder.id, jobId, isAdded: false };
     },
     outcomeOf(result) {
-      const [firstDue, firstShift = 0] = result.numbers?.map(Number) ?? numbers;
-      const firstId = newItemName(firstDue, serial + firstShift);
+      const [firstDue, firstShift = 0, firstSerial = serial] = result.numbers?.map(Number) ??
+        numbers;
+      const firstId = newItemName(firstDue, firstSerial + firstShift);
       return {
         id: firstId,
         jobId: jobId ?? (hasJobIds(prefix) ? firstId : undefined),

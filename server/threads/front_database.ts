@@ -287,6 +287,13 @@ export class FrontDatabase implements WorkerDatabase {
     );
   }
 
+  chooseNumberings(
+    numberings: Parameters<Database["chooseNumberings"]>[0],
+    options: Options<"chooseNumberings">,
+  ): Promise<Answer<"chooseNumberings">> {
+    return this.#call(this.#first, "chooseNumberings", [numberings], options);
+  }
+
   lease(request: LeaseRequest, options: Options<"lease">): Promise<Answer<"lease">> {
     const asked = { deadlineMs: this.#leftMs(options.deadlineMs) };
     const port = this.#portOfKey(leaseKeyOf(request.lease));

@@ -56,6 +56,7 @@ export type PlainMethod = keyof Pick<
   | "catalog"
   | "read"
   | "batch"
+  | "chooseNumberings"
   | "lease"
   | "fresh"
   | "reach"

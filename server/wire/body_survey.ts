@@ -33,6 +33,27 @@ export class Tally {
   heapBytes = 0;
 }
 
+/** An item with more members than this is invalid. */
+export const memberCountMax = 32;
+
+/** The error of an item that is too large to be parsed. */
+export class OversizedItemError extends RequestError {
+  /** The bounds of the item in the body. */
+  readonly start: number;
+  readonly end: number;
+
+  constructor(field: string, { start, end, limit }: Record<"start" | "end" | "limit", number>) {
+    super(
+      "value_too_large",
+      `Cannot read ${field}: it has ${end - start} bytes, ` +
+        `and the limit of a value is ${limit}; ${valueSizeAdvice}`,
+      { limit },
+    );
+    this.start = start;
+    this.end = end;
+  }
+}
+
 /** An item that must not be parsed. */
 export interface SkippedItem {
   readonly end: number;
@@ -87,12 +108,8 @@ export class BodySurvey {
     const isSkipped = this.#isOversized(item);
     if (isSkipped) {
       const limit = this.#limits.valueSizeBytesMax;
-      const error = new RequestError(
-        "value_too_large",
-        `Cannot read ${this.#listName}[${this.#itemCount - 1}]: it has ${end - start} bytes, ` +
-          `and the limit of a value is ${limit}; ${valueSizeAdvice}`,
-        { limit },
-      );
+      const field = `${this.#listName}[${this.#itemCount - 1}]`;
+      const error = new OversizedItemError(field, { start, end, limit });
       if (this.#limits.hasIndependentItems !== true) throw error;
       this.skipped.set(start, { end, error });
     } else this.#itemsHeapBytes += item.heapBytes;

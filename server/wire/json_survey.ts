@@ -3,13 +3,14 @@
  *
  * @module
  */
-import { latin1Bytes, tryParseJson } from "../../storage/env/mod.ts";
-import { type BodySurvey, heapCosts, type Tally } from "./body_survey.ts";
+import { latin1Bytes, type Steps, tryParseJson } from "../../storage/env/mod.ts";
+import { type BodySurvey, heapCosts, memberCountMax, type Tally } from "./body_survey.ts";
 
 const [quote, backslash, comma, minus, point, zero, nine] = latin1Bytes('"\\,-.09');
 const [openingBrace, closingBrace, openingBracket, closingBracket] = latin1Bytes("{}[]");
 const [smallE, largeE, plus, smallT, smallF, smallN] = latin1Bytes("eE+tfn");
 const nameSizeBytesMax = 256;
+const memberStepSizeBytes = 262_144;
 const decoder = new TextDecoder();
 
 /** Finds the arrays directly inside the outermost value, and reports their items to a survey. */
@@ -107,6 +108,33 @@ export class ArrayScanner {
     const name = tryParseJson(text.slice(0, text.lastIndexOf(":")));
     return typeof name === "string" ? name : "";
   }
+}
+
+/** Returns the members of a surveyed object that take at most `sizeBytesMax`. */
+export function* shortJsonMembers(bytes: Uint8Array, sizeBytesMax: number): Steps<object> {
+  const members = {};
+  let [depth, start, count, isInString] = [0, 0, 0, false];
+  for (let at = 0, stepEnd = 0; at < bytes.length && count < memberCountMax; at++) {
+    if (at >= stepEnd) {
+      stepEnd = at + memberStepSizeBytes;
+      yield;
+    }
+    const byte = bytes[at];
+    if (byte === quote) isInString = !isInString;
+    else if (byte === backslash) at++;
+    else if (isInString) continue;
+    else if (byte === openingBrace || byte === openingBracket) {
+      if (++depth === 1) start = at + 1;
+    } else if (byte === closingBrace || byte === closingBracket || byte === comma) {
+      if (depth === 1) {
+        const text = at - start > sizeBytesMax ? "" : decoder.decode(bytes.subarray(start, at));
+        Object.assign(members, tryParseJson(`{${text}}`));
+        [start, count] = [at + 1, count + 1];
+      }
+      if (byte !== comma) depth--;
+    }
+  }
+  return members;
 }
 
 /** Returns the position after a number. One that may have to keep its spelling (`exact_json.ts`) costs an object. */

@@ -3,8 +3,9 @@
  *
  * @module
  */
-import type { Steps } from "../../storage/env/mod.ts";
-import { type BodySurvey, heapCosts, type Tally } from "./body_survey.ts";
+import { ignoring, type Steps } from "../../storage/env/mod.ts";
+import { type BodySurvey, heapCosts, memberCountMax, Tally } from "./body_survey.ts";
+import { RequestError } from "./errors.ts";
 import { fixedSizes, itemsAt, malformed, readLength, unpackMessage } from "./message_pack.ts";
 
 const stepValueCount = 16_384;
@@ -38,6 +39,21 @@ export function* surveyMessagePack(bytes: Uint8Array, survey: BodySurvey): Steps
     }
   }
   survey.check();
+}
+
+/** Returns the members of a surveyed map that take at most `sizeBytesMax`. */
+export function* shortPackedMembers(bytes: Uint8Array, sizeBytesMax: number): Steps<object> {
+  const { start = 0, count = 0 } = itemsAt(bytes, 0, { short: 0x80, long: 0xde }) ?? {};
+  const [cursor, tally, members] = [new Cursor(bytes), new Tally(), {}];
+  cursor.position = start;
+  for (let left = Math.min(count, memberCountMax); left > 0; left--) {
+    const memberStart = cursor.position;
+    for (cursor.pendingCount = 2; !cursor.advance(tally);) yield;
+    if (cursor.position - memberStart > sizeBytesMax) continue;
+    const map = Uint8Array.of(0x81, ...bytes.subarray(memberStart, cursor.position));
+    Object.assign(members, ignoring(RequestError, () => unpackMessage(map)));
+  }
+  return members;
 }
 
 /** Passes over values without recursion, so that it can pause at any depth. */

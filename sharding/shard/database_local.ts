@@ -31,6 +31,7 @@ import type {
   KeyHistory,
   KeyRange,
   MeasureOptions,
+  Numberings,
   QueryOptions,
   QueryResult,
   RangeReadName,
@@ -49,6 +50,8 @@ import type {
   WatchRequest,
   WriteOptions,
 } from "./api/database.ts";
+import { chooseNumberings } from "./writes/batch_numbering.ts";
+import { recordedResult } from "./model/request_memory.ts";
 import { toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
 import type { StoreValue } from "./model/replica_store.ts";
@@ -282,6 +285,21 @@ export class LocalDatabase implements Database, ShardReader {
     options: BatchOptions,
   ): Promise<readonly BatchOperationResult[]> {
     return this.#writer.batch(operations, options);
+  }
+
+  chooseNumberings(
+    numberings: Numberings,
+    { deadlineMs }: { readonly deadlineMs: number },
+  ): Promise<readonly (number | undefined)[]> {
+    return chooseNumberings(numberings, {
+      clock: this.#config.clock,
+      version: this.#config.mark?.version ?? 0,
+      recall: async (key, request) => {
+        const record = await this.recordOf(key, { id: request.id, deadlineMs });
+        return recordedResult(record, request, versionNowOf(this.#config.replica));
+      },
+      run: (command, request) => this.#writer.run(command, { request, deadlineMs }),
+    });
   }
 
   /** Returns a closed version that is as fresh as the options require. */

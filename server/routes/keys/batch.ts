@@ -10,6 +10,7 @@ import {
   type BatchOperation,
   type BatchOperationResult,
   commandOfOperation,
+  type Freshness,
   ShardError,
   traitsOf,
 } from "../../node/mod.ts";
@@ -54,7 +55,17 @@ import {
 } from "../../wire/schemas.ts";
 import { freshnessQuery } from "../../wire/parameters.ts";
 import { versionstampText } from "../../wire/times.ts";
-import { identityInSteps, refusalOf } from "./commands.ts";
+import { identityOfBatch } from "./batch_identity.ts";
+import { refusalOf } from "./commands.ts";
+import {
+  type Asked,
+  type BatchPart,
+  type Given,
+  isMismatch,
+  isOperation,
+  mayBeRefused,
+  runNumbered,
+} from "./legacy_numbering.ts";
 import { findInvalidJson } from "./declared_json.ts";
 import { refusingJobEdits } from "../queues/queue_links.ts";
 import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
@@ -68,7 +79,7 @@ import {
   settleQueueResults,
 } from "../queues/queue_batch.ts";
 import { acknowledgedKeysOf, orEarlierResults, runTogether } from "../queues/queue_batch_acks.ts";
-import { type Enqueue, enqueueSchema, readEnqueue } from "../queues/queue_enqueue.ts";
+import { enqueueSchema, readEnqueue } from "../queues/queue_enqueue.ts";
 import { outcome } from "../queues/queue_requests.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
@@ -76,8 +87,6 @@ import { wellFormedJson } from "../../wire/portable_json.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 import { readGets, reserveBatch, sizeOfReads } from "./batch_memory.ts";
 import { reserveExcess } from "../../middleware/measured_reads.ts";
-
-type Asked = readonly (BatchOperation | RequestError)[];
 
 const batchFields = {
   operations: required(
@@ -126,19 +135,13 @@ export const batchRoutes = [workerRoute({
   answer: resultsSchema,
   problems: [...writeProblems, "not_home"],
   async handle(exchange, query) {
-    const { deadlineMs, caller, context: { clock, database } } = exchange;
+    const { deadlineMs, context: { clock, database } } = exchange;
     const { form, bytes, value } = await readLargeMessage(exchange, batchSizeBytesMax, batchShape);
-    const given = await runSteps(readBatch(exchange, value), clock);
+    const body = { form, bytes, items: readFields(batchFields, value).operations };
+    const given = await runSteps(readBatch(exchange, body.items), clock);
     exchange.touched = { asked: given as Asked };
     exchange.resources.countOperations(given.length);
-    const request = await runSteps(
-      identityInSteps(exchange, () => ({
-        scope: ["POST", "/v1/batch", given.find(isOperation)?.key ?? ""],
-        content: [form],
-        body: bytes,
-      })),
-      clock,
-    );
+    const request = await runSteps(identityOfBatch(exchange, body), clock);
     const shape = { isExact: query.exact };
     const hasQueues = given.some(isOfQueue);
     const runnable = given.filter(isOperation);
@@ -152,10 +155,6 @@ export const batchRoutes = [workerRoute({
     }
     const asked = hasQueues ? await planQueueOperations(exchange, given, request) : given as Asked;
     const operations = asked.filter(isOperation);
-    const edits = refusingJobEdits(exchange, operations);
-    const editRefusalOf = edits && await edits;
-    const finding = rolesOfBatch(exchange, operations);
-    const decided = finding && await finding;
     const count = operations.filter(({ op }) => op === "get").length;
     const freshness = exchange.freshness(query);
     exchange.hasOnlyRead = count > 0 && count === operations.length;
@@ -175,57 +174,74 @@ export const batchRoutes = [workerRoute({
       );
       return answerResults(exchange, asked, results, shape);
     }
-    const refusalOf = refusingUnread(decided, editRefusalOf ?? exchange.quotas.refusalOf);
-    const results = await database.batch(operations, {
-      deadlineMs,
-      writer: caller.id,
-      roles: decided?.roles,
-      isVerbatim: prefersVerbatim(exchange) && await mayWriteVerbatim(exchange, operations),
-      request,
-      freshness,
-      refusalOf: hasQueues ? refusingUnplanned(operations, refusalOf) : refusalOf,
-    });
+    const run = (part: BatchPart): Promise<readonly BatchOperationResult[]> =>
+      runPart(exchange, part, { freshness, hasQueues });
+    const { asked: ran, results } = request !== undefined && given.some(mayBeRefused)
+      ? await runNumbered(exchange, {
+        ...{ body, given, asked, request, run },
+        read: (item) => readItem(exchange, item, "operations"),
+        plan: (other) => hasQueues ? planQueueOperations(exchange, given, other) : asked,
+      })
+      : { asked, results: await run({ operations, request }) };
     exchange.hasOnlyRead ||= count > 0 && results.every(hasNoEffect);
     if (count > 0) {
       await reserveExcess(exchange, { measuredBytes, foundBytes: sizeOfReads(results) });
     }
-    if (!hasQueues) return answerUnlessMismatch(exchange, asked, results, shape);
-    const settled = await settleQueueResults(exchange, operations, { results, request });
-    const final = ackedKeys &&
-      await orEarlierResults(exchange, ackedKeys, { request, results: settled });
-    return answerUnlessMismatch(exchange, asked, final ?? settled, shape);
+    const earlier = ackedKeys && await orEarlierResults(exchange, ackedKeys, { request, results });
+    return answerUnlessMismatch(exchange, ran, earlier ?? results, shape);
   },
 })];
 
-/**
- * Returns the operations in order, and an error in the place of each that cannot be read or may not run.
- *
- * @throws {RequestError} without a list of operations, or for one that is too long.
- */
-function* readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | Enqueue)[]> {
-  const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
-  const { operations } = readFields(batchFields, body);
+async function runPart(
+  exchange: Exchange,
+  { operations, request, positions }: BatchPart,
+  { freshness, hasQueues }: { readonly freshness?: Freshness; readonly hasQueues: boolean },
+): Promise<readonly BatchOperationResult[]> {
+  const { deadlineMs, caller, context: { database } } = exchange;
+  const edits = refusingJobEdits(exchange, operations);
+  const editRefusalOf = edits && await edits;
+  const finding = rolesOfBatch(exchange, operations);
+  const decided = finding && await finding;
+  const refusalOf = refusingUnread(decided, editRefusalOf ?? exchange.quotas.refusalOf);
+  const results = await database.batch(operations, {
+    deadlineMs,
+    writer: caller.id,
+    roles: decided?.roles,
+    isVerbatim: prefersVerbatim(exchange) && await mayWriteVerbatim(exchange, operations),
+    request,
+    positions,
+    freshness,
+    refusalOf: hasQueues ? refusingUnplanned(operations, refusalOf) : refusalOf,
+  });
+  return hasQueues
+    ? settleQueueResults(exchange, operations, { results, request, positions })
+    : results;
+}
+
+/** Returns the operations in order, and an error in the place of each that cannot be read or may not run. */
+function* readBatch(exchange: Exchange, operations: readonly unknown[]): Steps<Given[]> {
   const parsed = yield* mapInSteps(
     operations,
-    (given, index) => {
-      if (given instanceof RequestError) return given;
-      try {
-        const where = `operations[${index}]`;
-        const enqueue = readEnqueue(exchange, given, where);
-        if (enqueue !== undefined) return enqueue;
-        const operation = readOperation(given, where, sizeBytesMax);
-        admitCommand(exchange, commandOfOperation(operation));
-        return operation;
-      } catch (error) {
-        if (error instanceof RequestError) return error;
-        throw error;
-      }
-    },
+    (given, index) => readItem(exchange, given, `operations[${index}]`),
     (one) => one instanceof RequestError ? Infinity : parsedSizeOf(one),
   );
   const items = { name: "operations", given: operations, parsed };
   for (const [at, error] of yield* findInvalidJson(exchange, items)) parsed[at] = error;
   return parsed;
+}
+
+function readItem(exchange: Exchange, given: unknown, where: string): Given {
+  if (given instanceof RequestError) return given;
+  try {
+    const enqueue = readEnqueue(exchange, given, where);
+    if (enqueue !== undefined) return enqueue;
+    const operation = readOperation(given, where, exchange.context.config.valueSizeBytesMax);
+    admitCommand(exchange, commandOfOperation(operation));
+    return operation;
+  } catch (error) {
+    if (error instanceof RequestError) return error;
+    throw error;
+  }
 }
 
 /** Tells whether an operation has only read, or was refused because the cluster is not the primary. */
@@ -234,17 +250,8 @@ function hasNoEffect(one: BatchOperationResult): boolean {
   return one.error instanceof ShardError && /^(read_only|standby)$/.test(one.error.code);
 }
 
-/** Returns the version of a write that has committed. */
-function isOperation<One>(one: One | RequestError): one is One {
-  return !(one instanceof RequestError);
-}
-
 function isProblem(shown: string | object): shown is ProblemBody {
   return typeof shown !== "string" && "code" in shown;
-}
-
-function isMismatch(result: BatchOperationResult): boolean {
-  return result.kind === "write" && result.result.outcome === "request_mismatch";
 }
 
 function answerUnlessMismatch(
@@ -344,6 +351,11 @@ function writeResult(
     // The node that has passed the batch on does not look into its answer.
     if (op === "get" || exchange.header(inDoubtHeader) === null) return problem;
     const message = `An earlier attempt may have been applied (${problem.detail})`;
+    return problemBody("outcome_unknown", message);
+  }
+  if (result.result.outcome === "request_mismatch") {
+    // The first operation has shown no other body, so this may be a marker of an attempt with other identities.
+    const message = "An earlier attempt with this Idempotency-Key may have applied the operation";
     return problemBody("outcome_unknown", message);
   }
   if (result.result.outcome !== "committed") {

@@ -83,6 +83,7 @@ export async function planQueueOperations(
   // One unavailable shard must leave time for the operations on the others.
   const deadlineMs = (store.clock.monotonicMs() + exchange.deadlineMs) / 2;
   const enqueues = given.filter(isEnqueue);
+  const hasRefusals = given.some((one) => one instanceof RequestError);
   const lastOnKey = new Map(
     given.map((
       one,
@@ -92,7 +93,7 @@ export async function planQueueOperations(
   let planner: ReturnType<typeof enqueuePlanner> | undefined;
   const plan = async (one: Given, at: number): Promise<BatchOperation | RequestError> => {
     if (isEnqueue(one)) {
-      planner ??= enqueuePlanner(exchange, store, { enqueues, request, deadlineMs });
+      planner ??= enqueuePlanner(exchange, store, { enqueues, hasRefusals, request, deadlineMs });
       return await (await planner)(one, at);
     }
     // After a failed check the delete runs last, so only acknowledgements may later write its key.
@@ -161,9 +162,11 @@ export function refusingUnread(found: FoundRoles | undefined, refusalOf: Refusin
 export function settleQueueResults(
   exchange: Exchange,
   operations: readonly BatchOperation[],
-  { results, request }: {
+  { results, request, positions }: {
     readonly results: readonly BatchOperationResult[];
     readonly request?: RequestIdentity;
+    /** As in `BatchOptions`. */
+    readonly positions?: readonly number[];
   },
 ): Promise<readonly BatchOperationResult[]> | readonly BatchOperationResult[] {
   const isFailed = (one: BatchOperationResult): one is typeof one & { result: CommandResult } =>
@@ -206,7 +209,7 @@ export function settleQueueResults(
         const result = await acknowledgeChanged(
           storeOf(exchange),
           key,
-          request && identityAt(request, at),
+          request && identityAt(request, positions?.[at] ?? at),
         );
         return { kind: "write", result };
       }
@@ -240,7 +243,8 @@ export function isAcknowledgement(
 async function enqueuePlanner(
   exchange: Exchange,
   store: QueueStore,
-  { enqueues, request, deadlineMs }: {
+  { enqueues, hasRefusals, request, deadlineMs }: {
+    readonly hasRefusals: boolean;
     readonly enqueues: readonly Enqueue[];
     readonly request: RequestIdentity | undefined;
     readonly deadlineMs: number;
@@ -273,6 +277,8 @@ async function enqueuePlanner(
       now,
       plainVersion,
       serial: serialAt(first, hasGivenIds ? at * serialStride : at),
+      // A retry may accept other jobs, and so space the serials differently.
+      mayRenumber: hasGivenIds || hasRefusals,
       anchor: request && anchorOf(job.prefix, request, at),
     });
     return withPlan({ op: "transaction", key: plan.key, command: plan.transaction }, { plan });

@@ -99,6 +99,11 @@ export interface Database extends RoleSource {
     operations: readonly BatchOperation[],
     options: BatchOptions,
   ): Promise<readonly BatchOperationResult[]>;
+  /** Returns for each operation of a batch the index of its numbering; undefined if its shard is unavailable. */
+  chooseNumberings(
+    numberings: Numberings,
+    options: Pick<ReadOptions, "deadlineMs">,
+  ): Promise<readonly (number | undefined)[]>;
   /**
    * Holds a snapshot.
    *
@@ -191,7 +196,24 @@ export interface BatchOptions extends WriteOptions {
   readonly freshness?: Freshness;
   /** For a batch of several gets and no writes. If their values exceed this size, it returns no results. */
   readonly budgetBytes?: number;
+  /** With `request`: the rising positions from which the operations' identities follow. By default, their indexes. */
+  readonly positions?: readonly number[];
 }
+
+/** The identity of an operation of a batch, and the key beside which its record is stored. */
+export interface NumberedOperation {
+  readonly key: string;
+  readonly request: RequestIdentity;
+}
+
+/**
+ * The operations of a batch, numbered by position, then as protocol 19 does with this node's settings, and then with
+ * other settings, which may leave some out.
+ */
+export type Numberings = readonly [
+  readonly NumberedOperation[],
+  ...(readonly (NumberedOperation | undefined)[])[],
+];
 
 /**
  * Keys that will be read; all keys by default. Only their shards close the version of the read: to hold or watch

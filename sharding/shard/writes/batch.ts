@@ -14,13 +14,17 @@ import type {
   BatchOperationResult,
   BatchOptions,
   Command,
+  NumberedOperation,
+  RequestIdentity,
 } from "../api/database.ts";
 import { footprint } from "../commands/command.ts";
 import { firstKey } from "../commands/footprint.ts";
+import { requestOfOperation } from "../model/request_memory.ts";
 import type { PendingOperation } from "./batch_plan.ts";
 import { type BatchSource, readAll, readOne, readWithinBudget } from "./batch_reads.ts";
 import { type BatchLog, BatchRun } from "./batch_run.ts";
 import { patchedSizesOf, payloadOf, weightOf } from "./batch_weights.ts";
+import { recordKeyOf } from "./recorded_results.ts";
 
 /** Dependencies of {@linkcode runBatch}. */
 export type BatchTarget = BatchSource & BatchLog;
@@ -43,8 +47,12 @@ export async function runBatch(
 
   const weighing = patchedSizesOf(operations, target, options.deadlineMs);
   const patchedSizes = weighing && await weighing;
-  const pending = logged.map((index) => pendingOf(operations[index], index, patchedSizes?.[index]));
+  const positions = options.request && options.positions;
+  const pending = logged.map((index) =>
+    pendingOf(operations[index], positions?.[index] ?? index, patchedSizes?.[index])
+  );
   const results = await new BatchRun(pending, options, target).run();
+  if (positions !== undefined) return positions.map((position) => results[position]);
   for (const [at, index] of direct.entries()) results[index] = found[at];
   return results;
 }
@@ -65,6 +73,16 @@ export function commandOfOperation(operation: BatchOperation): Command {
     default:
       return { kind: "transaction", checks: [], mutations: [operation], reads: [] };
   }
+}
+
+/** Returns where the record of an operation is, if it has this number in a request. */
+export function numberedOperation(
+  operation: BatchOperation,
+  request: RequestIdentity,
+  index: number,
+): NumberedOperation {
+  const key = recordKeyOf(commandOfOperation(operation));
+  return { key, request: requestOfOperation(request, index) };
 }
 
 /** Returns the positions of the gets that read directly, and of the operations that go through the log. */

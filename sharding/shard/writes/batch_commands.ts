@@ -52,6 +52,7 @@ export class BatchSubmitter {
     const { shardOf = () => 0 } = this.#config;
     if (!this.#mayExecute(options)) return undefined;
     return {
+      isRemembered: options.request !== undefined,
       shardOf,
       prepare: (command, index) => this.#prepare({ command, options }, index),
       run: (batch, onDoubt) => this.#submit(batch, options, onDoubt),

@@ -27,6 +27,8 @@ export interface PendingOperation {
 
 /** Decides which operations can share a command. */
 export interface BatchPlanner {
+  /** Set if the request has an idempotency key. */
+  readonly isRemembered?: boolean;
   shardOf(key: string): number;
   /** Returns an operation as it enters the log; undefined if it must run alone, for example to be refused. */
   prepare(command: Command, index: number): BatchedOperation | undefined;
@@ -55,7 +57,9 @@ export function* planBatch(
   for (const operation of operations) {
     const { index, key, command, sizeBytes, weightBytes } = operation;
     const shard = shardOf(key);
-    const batched = planner.prepare(command, index);
+    // A batch command stops at a reused idempotency key only if it finds that at position 0.
+    const isAlone = operation === operations[0] && index > 0 && planner.isRemembered === true;
+    const batched = isAlone ? undefined : planner.prepare(command, index);
     const isInShard = (other: string): boolean => other === key || shardOf(other) === shard;
     if (batched !== undefined && keysOf(batched.touched).every(isInShard)) {
       operation.batched = batched;

@@ -200,7 +200,7 @@ export class BatchRun {
       ? { kind: "failed", error: inDoubt(result.error) }
       : result;
     if (result.kind === "read") this.#readSizeBytes += result.result.value?.bytes.length ?? 0;
-    if (index === 0) this.#firstResult.resolve(result);
+    if (index === this.#operations[0].index) this.#firstResult.resolve(result);
   }
 
   get #isResponseFull(): boolean {
@@ -209,7 +209,7 @@ export class BatchRun {
   }
 
   #waitsForFirst({ index }: PendingOperation): boolean {
-    return index > 0 && this.#options.request !== undefined;
+    return index > this.#operations[0].index && this.#options.request !== undefined;
   }
 
   #whenFirstChecked(): Promise<void> {

@@ -76,6 +76,7 @@ export class RecordedResults {
   }
 }
 
-function recordKeyOf(command: Command): string {
+/** Returns the key beside which the record of a command is stored. */
+export function recordKeyOf(command: Command): string {
   return firstKey(footprint(withAttachments(command)));
 }

@@ -194,6 +194,10 @@ export class MemoryDatabase implements Database {
     return this.#attempt(options, () => this.#remember(command, options));
   }
 
+  chooseNumberings([current]: Parameters<Database["chooseNumberings"]>[0]): Promise<number[]> {
+    return Promise.resolve(current.map(() => 0));
+  }
+
   batch(
     operations: readonly BatchOperation[],
     options: BatchOptions,
