@@ -23,6 +23,7 @@ import type { AssembleOptions, HostParts } from "./assembly/options.ts";
 import { withAbsolutePaths } from "./config/absolute_paths.ts";
 import { readArchives } from "./config/archive_settings.ts";
 import { followCertificateFiles } from "./config/certificate_files.ts";
+import { logDrainMs, stderrBuffer } from "./telemetry/log_buffer.ts";
 import { CertificateHealth } from "./config/certificate_health.ts";
 import { readClusterSetup } from "./config/cluster_settings.ts";
 import type { ServerConfig } from "./config/config.ts";
@@ -168,15 +169,19 @@ class NodeServer implements Server {
       queueMicrotask(() => this.stop().catch(() => {}));
       this.#fail(error);
     });
-    this.#starting = this.#start().catch((error) => {
+    this.#starting = this.#start().catch(async (error) => {
       this.#invariantListener?.[Symbol.dispose]();
+      await stderrBuffer.drain(logDrainMs);
       throw error;
     });
     return this.#starting;
   }
 
   stop(): Promise<void> {
-    this.#stopping ??= this.#stop().finally(() => this.#invariantListener?.[Symbol.dispose]());
+    this.#stopping ??= this.#stop().finally(() => {
+      this.#invariantListener?.[Symbol.dispose]();
+      return stderrBuffer.drain(logDrainMs);
+    });
     return this.#stopping;
   }
 

@@ -7,7 +7,6 @@ import {
   type Clock,
   DenoDisk,
   filePool,
-  ignoring,
   type Logger,
   MeteredDisk,
   ServingClock,
@@ -18,6 +17,7 @@ import { readKeyRing } from "../config/key_file.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { memoryLimitOf } from "../config/memory_settings.ts";
 import { tableFileCountMax } from "../config/open_files.ts";
+import { stderrBuffer } from "../telemetry/log_buffer.ts";
 import { ConsoleLogger } from "../telemetry/logger_console.ts";
 import { type AssembleOptions, isMainThread } from "./options.ts";
 import { warnOfSettings } from "./warnings.ts";
@@ -46,15 +46,14 @@ export function openHost(options: AssembleOptions): Host {
   return { clock, logger, disk, dataDirectory };
 }
 
-/** Returns the log on stderr. */
-export function consoleLogger(config: ServerConfig): Logger {
-  const encoder = new TextEncoder();
-  return new ConsoleLogger({
+/** Returns the log on stderr. Only a fatal error waits for its reader, and not for long. */
+function consoleLogger(config: ServerConfig): Logger {
+  const reportOf = (count: number): string => logger.lineOf("warn", "log_lines_dropped", { count });
+  const logger: ConsoleLogger = new ConsoleLogger({
     level: config.word("logLevel"),
     format: config.word("logFormat"),
-    write: (line) => {
-      // A closed log pipe must not stop the node.
-      ignoring(Error, () => Deno.stderr.writeSync(encoder.encode(line)));
-    },
+    write: (line, event) =>
+      event === "fatal" ? stderrBuffer.flushSync(line) : stderrBuffer.add(line, reportOf),
   });
+  return logger;
 }

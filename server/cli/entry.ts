@@ -11,4 +11,10 @@ import { listenWhileLoading } from "./support/signals.ts";
 if (Deno.args[0] === "serve") listenWhileLoading();
 // Before any thread or request, and for the life of the process.
 exemptLoopback();
-Deno.exit(await runCli(Deno.args, processIo()));
+const io = processIo();
+if (Deno.args[0] === "serve") {
+  // A node's last message follows its log, whose reader must not keep it from exiting.
+  const { stderrBuffer } = await import("../telemetry/log_buffer.ts");
+  io.writeError = (text) => stderrBuffer.flushSync(text);
+}
+Deno.exit(await runCli(Deno.args, io));

@@ -16,8 +16,8 @@ interface ConsoleLoggerOptions {
   /** The lowest level that is written. */
   readonly level: LogLevel;
   readonly format: "json" | "text";
-  /** Receives each line with its line break. Must not throw. */
-  write(line: string): void;
+  /** Receives each line with its line break, and the name of its event. Must not throw. */
+  write(line: string, event: string): void;
 }
 
 /** A {@linkcode Logger} that writes lines. */
@@ -29,14 +29,19 @@ export class ConsoleLogger implements Logger {
   }
 
   log(level: LogLevel, event: string, fields: LogFields = {}): void {
-    const { level: levelMin, format, write } = this.#options;
+    const { level: levelMin, write } = this.#options;
     if (ranks[level] < ranks[levelMin]) return;
+    write(this.lineOf(level, event, fields), event);
+  }
+
+  /** Returns the line of an event, whatever its level. */
+  lineOf(level: LogLevel, event: string, fields: LogFields): string {
     const head = { time: new Date().toISOString(), level, event };
-    const line = format === "text"
+    const line = this.#options.format === "text"
       ? textLine(head, fields)
       // The second `head` keeps fields of the same names from replacing it.
       : JSON.stringify({ ...head, ...fields, ...head });
-    write(`${line}\n`);
+    return `${line}\n`;
   }
 }
 

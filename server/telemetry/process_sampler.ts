@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { stderrBuffer } from "./log_buffer.ts";
 import process from "node:process";
 import * as v8 from "node:v8";
 import {
@@ -42,6 +43,7 @@ export class ProcessSampler {
     const cpu = process.cpuUsage();
     return {
       cpuSeconds: { user: cpu.user / 1_000_000, system: cpu.system / 1_000_000 },
+      droppedLogLineCount: stderrBuffer.droppedCount,
       residentSizeBytes: memory.rss,
       heapUsedBytes: memory.heapUsed,
       externalBytes: memory.external,

@@ -143,7 +143,7 @@ export class DataThreads {
   }
 
   #spawn(number: number) {
-    const { config, onFatal } = this.#config;
+    const { config, logger, onFatal } = this.#config;
     const name = threadName(config.word("name"), number);
     const [near, far] = portEnds();
     const worker = new Worker(entry, { type: "module", name });
@@ -157,11 +157,13 @@ export class DataThreads {
       fail(event);
     };
     worker.postMessage({ end: far, number, settings: config.settings } satisfies ThreadStart);
+    const port = new Port(near, onFatal);
+    port.handle("log", (line: Parameters<Logger["log"]>) => logger.log(...line));
     return {
       name,
       number,
       worker,
-      port: new Port(near, onFatal),
+      port,
       waiting: "opening the data directory",
     };
   }

@@ -13,7 +13,6 @@ import {
   onBrokenInvariant,
 } from "../../storage/env/mod.ts";
 import { assemble, type Assembly } from "../assemble.ts";
-import { consoleLogger } from "../assembly/host.ts";
 import { readArchives } from "../config/archive_settings.ts";
 import { ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
@@ -27,6 +26,13 @@ const reserveCount = 16;
 let assembly: Assembly | undefined;
 
 onBrokenInvariant(onFatal);
+// The runtime would print the error first, and wait for the reader of stderr.
+for (const kind of ["error", "unhandledrejection"] as const) {
+  globalThis.addEventListener(kind, (event) => {
+    event.preventDefault();
+    onFatal("reason" in event ? event.reason : event.error);
+  });
+}
 
 scope.onmessage = ({ data }: MessageEvent<ThreadStart>) => {
   scope.onmessage = ({ data }: MessageEvent<PortEnd>) => assembly?.serve(new Port(data, onFatal));
@@ -42,7 +48,7 @@ function onFatal(error: unknown): void {
 function serve(start: ThreadStart): void {
   const port = new Port(start.end, onFatal);
   const config = configOf(threadSettings(start));
-  const logger = threadLogger(config);
+  const logger = threadLogger(config, port);
   const dataDirectory = configOf(start.settings).word("dataDir");
   const machine = { disk: new DenoDisk(), logger, dataDirectory };
   const reserve = new DescriptorReserve(reserveCount);
@@ -91,13 +97,12 @@ function serve(start: ThreadStart): void {
   });
 }
 
-function threadLogger(config: ServerConfig): Logger {
-  const logger = consoleLogger(config);
+function threadLogger(config: ServerConfig, port: Port): Logger {
   return {
     log(level, event, fields) {
       // The first thread tells of those.
       if (event === "cluster_event") return;
-      logger.log(level, event, { thread: config.word("name"), ...fields });
+      port.note("log", [level, event, { thread: config.word("name"), ...fields }]);
     },
   };
 }

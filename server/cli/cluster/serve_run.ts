@@ -8,7 +8,7 @@
  *    more than a second later exits at once. An incomplete archive is logged and does not change the exit code:
  *    a supervisor that restarts on failure would bring a primary back while its standby is promoted.
  * 5. SIGHUP reads tokens and certificates anew, and stops the node if its terminal is gone.
- * 6. A fatal error exits at once with 70: nothing may be acknowledged after it.
+ * 6. A fatal error blocks the thread while it is written, and exits with 70: nothing may be acknowledged after it.
  *
  * @module
  */
@@ -149,11 +149,12 @@ export async function runServer(options: RunOptions): Promise<number> {
       stopAsked.promise.then(() => false),
     ]);
     if (isStarted) {
-      await io.write(`ready ${server.url}\n`);
-      await systemd.started(`Listening on ${server.url}`);
+      // Stdout may share a full pipe with the log.
+      const printing = io.write(`ready ${server.url}\n`).then(() => stopAsked.promise);
+      const notifying = systemd.started(`Listening on ${server.url}`);
       // Loading the program leaves free pages in the allocator, above all without a code cache.
       const timer = trim?.clock.setTimer(trimDelayMs, trim.run);
-      await stopAsked.promise;
+      await Promise.all([notifying, Promise.race([printing, stopAsked.promise])]);
       timer?.cancel();
     }
     await server.stop();
