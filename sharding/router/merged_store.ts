@@ -173,7 +173,15 @@ const noBytes = new Uint8Array(0);
 interface Source {
   readonly cursor: StoreCursor;
   readonly shard: number;
+  /** The large blocks that it is counted for. */
+  heldBytes: number;
+  /** Set while it has released them, and is paused on its key. */
+  isUnloaded: boolean;
 }
+
+/** Cursors that wait for their turn keep so many bytes of large blocks together. The others read theirs again. */
+const heldBytesMax = 8 * 1_048_576;
+const largeValueBytes = 65_536;
 
 function ascends(left: Source, right: Source): boolean {
   return left.shard < right.shard
@@ -203,7 +211,8 @@ class MergedCursor implements StoreCursor {
   source: Uint8Array = noBytes;
   valueStart = 0;
   valueEnd = 0;
-  readonly #cursors: StoreCursor[] = [];
+  readonly #sources: Source[] = [];
+  #heldBytes = 0;
   readonly #precedes: (left: Source, right: Source) => boolean;
   /** Undefined until every cursor has found its first key. After that only the first one moves, or pauses. */
   #heap: Heap<Source> | undefined;
@@ -212,7 +221,11 @@ class MergedCursor implements StoreCursor {
     const byKey = range.reverse === true ? descends : ascends;
     this.#precedes = range.isUnordered === true ? byShard : byKey;
     try {
-      for (const store of stores) this.#cursors.push(store.cursor(range));
+      for (const store of stores) {
+        const shard = this.#sources.length;
+        this.#sources.push({ cursor: store.cursor(range), shard, heldBytes: 0, isUnloaded: false });
+        this.#limitBlocks(this.#sources[shard]);
+      }
     } catch (error) {
       this.close();
       throw error;
@@ -227,8 +240,11 @@ class MergedCursor implements StoreCursor {
 
   resume(): void {
     const first = this.#heap?.first;
-    for (const cursor of first === undefined ? this.#cursors : [first.cursor]) {
-      if (cursor.isPaused) cursor.resume();
+    if (first?.cursor.isPaused) first.cursor.resume();
+    for (const source of first === undefined ? this.#sources : []) {
+      if (!source.cursor.isPaused || source.isUnloaded) continue;
+      source.cursor.resume();
+      this.#limitBlocks(source);
     }
     this.#show();
   }
@@ -237,25 +253,49 @@ class MergedCursor implements StoreCursor {
     this.isValid = false;
     this.isPaused = false;
     this.#heap = undefined;
-    for (const cursor of this.#cursors) cursor.close();
+    for (const { cursor } of this.#sources) cursor.close();
   }
 
   /** Returns false if a cursor is paused: it may be on its way to a key before those of the others. */
   #sort(): boolean {
     if (this.#heap === undefined) {
       const sources: Source[] = [];
-      for (const cursor of this.#cursors) {
-        if (cursor.isPaused) return false;
-        if (cursor.isValid) sources.push({ cursor, shard: sources.length });
+      for (const source of this.#sources) {
+        if (source.cursor.isValid || source.isUnloaded) sources.push(source);
+        else if (source.cursor.isPaused) return false;
       }
       this.#heap = new Heap(sources, this.#precedes);
-      return true;
+    } else {
+      const moved = this.#heap.first;
+      if (moved === undefined) return true;
+      const { cursor } = moved;
+      if (cursor.isPaused) return false;
+      if (cursor.isValid) this.#heap.firstChanged();
+      else this.#heap.removeFirst();
+      // A large block must not be read again for each small value in it.
+      const isLarge = !cursor.isValid || cursor.valueEnd - cursor.valueStart > largeValueBytes;
+      if (isLarge && moved !== this.#heap.first) this.#limitBlocks(moved);
     }
-    const moved = this.#heap.first?.cursor;
-    if (moved?.isPaused) return false;
-    if (moved?.isValid) this.#heap.firstChanged();
-    else this.#heap.removeFirst();
-    return true;
+    const { first } = this.#heap;
+    if (first?.isUnloaded !== true) return true;
+    first.isUnloaded = false;
+    first.cursor.resume();
+    return !first.cursor.isPaused;
+  }
+
+  /** Counts the blocks of a cursor that is not the first, or releases them. */
+  #limitBlocks(source: Source): void {
+    const { cursor } = source;
+    const loadedBytes = cursor.isPaused ? 0 : cursor.loadedBytes ?? 0;
+    this.#heldBytes -= source.heldBytes;
+    source.heldBytes = 0;
+    if (loadedBytes === 0) return;
+    if (cursor.isValid && this.#heldBytes + loadedBytes <= heldBytesMax) {
+      this.#heldBytes += source.heldBytes = loadedBytes;
+      return;
+    }
+    source.isUnloaded = cursor.isValid;
+    cursor.unload?.();
   }
 
   #show(): void {

@@ -59,12 +59,16 @@ interface ChangesQuestion {
   readonly withPrevious: boolean;
   readonly withConflicts?: boolean;
   readonly mayDeferPrevious?: true;
+  /** The holder's share of a round. It ends its answer before a larger commit. Release 0.6.0 ignores this. */
+  readonly shareBytes?: number;
 }
 
 interface Changes {
   readonly events: readonly SharedEvent[];
   /** All commits up to it were read. */
   readonly through: number;
+  /** Set if the next commit has been left out: an estimate of its size. */
+  readonly deferredBytes?: number;
 }
 
 interface Member {
@@ -82,10 +86,12 @@ interface Lane {
   nap: AbortController;
 }
 
-/** Bytes of events after which a holder ends its answer with the commit. */
+/** Bytes of events after which a holder adds no further commit to its answer. */
 const pieceSizeBytesMax = 524_288;
 /** Time after which it does so too. */
 const pieceMsMax = 100;
+/** The shards of a round share this size. As much again is read of the commits that exceed their shares. */
+const roundSizeBytesMax = 8_388_608;
 const stepCount = 64;
 /** More ranges are asked for as one that has them all. */
 const rangeCountMax = 64;
@@ -304,9 +310,18 @@ export class PulledChanges implements PulledWatches {
     const isExact = this.#config.shardsOf({}).some(isAway);
     const asked = isExact ? members.map(({ request }) => request.range) : ranges;
     const wanted = new Set(asked.flatMap((range) => this.#config.shardsOf(range)));
+    const shards = this.#config.shardsOf({}).filter((shard) => wanted.has(shard));
+    const share = shards.length > 1 && { shareBytes: roundSizeBytesMax / shards.length };
     const parts = await Promise.all(
-      this.#config.shardsOf({}).filter((shard) => wanted.has(shard))
-        .map((shard) => shard.ask(changesKind, question, { deadlineMs })),
+      shards.map((shard) => shard.ask(changesKind, { ...question, ...share }, { deadlineMs })),
+    );
+    await Promise.all(
+      dueParts(parts).map(async (at) => {
+        const { events, through: after } = parts[at];
+        const rest = { ...question, after };
+        const next = await shards[at].ask(changesKind, rest, { deadlineMs });
+        parts[at] = { events: [...events, ...next.events], through: next.through };
+      }),
     );
     const end = Math.min(...parts.map((part) => part.through));
     const rank = ({ kind }: SharedEvent) => kind === "expire" ? 0 : 1;
@@ -319,6 +334,24 @@ export class PulledChanges implements PulledWatches {
       .sort((left, right) => left.version - right.version || rank(left) - rank(right));
     return { events, through: end };
   }
+}
+
+/** Returns the places of the parts whose deferred commits come first. Parts of one commit are not separated. */
+function dueParts(parts: readonly Changes[]): number[] {
+  const due: number[] = [];
+  let [sizeBytes, lastThrough] = [0, -1];
+  for (
+    const at of [...parts.keys()].sort((left, right) => parts[left].through - parts[right].through)
+  ) {
+    const { through, deferredBytes } = parts[at];
+    if (
+      through !== lastThrough && (deferredBytes === undefined || sizeBytes >= roundSizeBytesMax)
+    ) break;
+    if (deferredBytes !== undefined) due.push(at);
+    sizeBytes += deferredBytes ?? 0;
+    lastThrough = through;
+  }
+  return due;
 }
 
 function isAway({ leaderId }: Pick<PlacedShard, "leaderId">): boolean {
@@ -383,7 +416,7 @@ function rangesOf(all: readonly KeyRange[]): readonly KeyRange[] {
 
 /** Reads events on a holder. @param isEnded Tells whether the tree is no longer held. */
 async function readChanges(
-  { after, through, ranges, mayDeferPrevious, ...wishes }: ChangesQuestion,
+  { after, through, ranges, mayDeferPrevious, shareBytes = Infinity, ...wishes }: ChangesQuestion,
   { shard: { engine: store, replica, has }, clock }: CallContext<RoutedShard>,
   isEnded: () => boolean,
 ): Promise<Changes> {
@@ -409,9 +442,14 @@ async function readChanges(
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;
     const budget = mayDeferPrevious && new CommitBudget(changes.length);
+    const [countBefore, bytesBefore] = [events.length, sizeBytes];
     for (const [slot, change] of changes.entries()) {
       if (++count % stepCount === 0) await task.pause();
       if (!isWatched({ change })) continue;
+      // Not right after the last commit: the round ends where the first of its answers does.
+      if (bytesBefore >= Math.min(pieceSizeBytesMax, shareBytes)) {
+        return { events, through: version - 1 };
+      }
       if (change.kind !== ChangeKind.drop && !has(change.key)) {
         const message = "Cannot watch: an older release has split the shard since that version";
         throw new ShardError("version_vacuumed", message);
@@ -424,9 +462,11 @@ async function readChanges(
       if (event === undefined) continue;
       events.push(event);
       sizeBytes += event.sizeBytes;
+      if (sizeBytes - bytesBefore <= shareBytes) continue;
+      const deferredBytes = (sizeBytes - bytesBefore) * changes.length / (slot + 1);
+      return { events: events.slice(0, countBefore), through: version - 1, deferredBytes };
     }
-    const isLong = count >= stepCount && clock.monotonicMs() >= endMs;
-    if (sizeBytes >= pieceSizeBytesMax || isLong) return { events, through: version };
+    if (count >= stepCount && clock.monotonicMs() >= endMs) return { events, through: version };
   }
   return { events, through };
 }

@@ -60,6 +60,10 @@ export interface Cursor {
    * sink takes. Stays on the last one taken. May stop anywhere, and loads no block. Only after a forward move.
    */
   drain?(sink: ValueSink, end: string, version: number): void;
+  /** The size of the large blocks that it keeps in memory. */
+  readonly loadedBytes?: number;
+  /** Releases all its blocks. The next move must be a seek. */
+  unload?(): void;
 }
 
 /** Takes values without their keys, which saves building and comparing a string for each. */

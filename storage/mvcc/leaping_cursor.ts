@@ -46,6 +46,16 @@ export class LeapingCursor implements Cursor {
     this.source = inner.source;
   }
 
+  get loadedBytes(): number {
+    return this.#inner.loadedBytes ?? 0;
+  }
+
+  unload(): void {
+    this.#inner.unload?.();
+    this.source = this.#inner.source;
+    this.isValid = false;
+  }
+
   seek(key: string, version: number): void {
     this.#inner.seek(key, version);
     this.#show();

@@ -48,6 +48,18 @@ export class MergeCursor implements Cursor {
     this.#sources = sources.map((cursor, rank) => ({ cursor, rank }));
   }
 
+  get loadedBytes(): number {
+    let sizeBytes = 0;
+    for (const { cursor } of this.#sources) sizeBytes += cursor.loadedBytes ?? 0;
+    return sizeBytes;
+  }
+
+  unload(): void {
+    for (const { cursor } of this.#sources) cursor.unload?.();
+    this.source = noBytes;
+    this.isValid = false;
+  }
+
   seek(key: string, version: number): void {
     mapReads(this.#sources, ({ cursor }) => cursor.seek(key, version));
     this.#rebuild(false);

@@ -11,6 +11,9 @@ import { BlockCursor } from "../sstable/block_reader.ts";
 import type { ReadAheadBuffer } from "../cache/read_ahead_buffer.ts";
 import type { SstableReader } from "./sstable_reader.ts";
 
+/** Only a large value makes a block exceed this size. */
+const largeBlockBytes = 65_536;
+
 /** Blocks of some tables, by table number. */
 export type LeftOutBlocks = ReadonlyMap<number, ReadonlySet<number>>;
 
@@ -46,6 +49,15 @@ export class SstableCursor extends BlockCursor {
     this.#leftOut = options.leftOut;
     this.#end = options.end;
     this.#buffer = options.buffer;
+  }
+
+  get loadedBytes(): number {
+    return this.source.length > largeBlockBytes ? this.source.length : 0;
+  }
+
+  override unload(): void {
+    super.unload();
+    this.#slot = this.#blockIndex = -1;
   }
 
   override seek(key: string, version: number): void {

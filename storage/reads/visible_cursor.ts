@@ -147,6 +147,23 @@ export class VisibleCursor {
     this.next();
   }
 
+  /** The size of the large blocks that the cursor keeps in memory. */
+  get loadedBytes(): number {
+    return this.#inner.loadedBytes ?? 0;
+  }
+
+  /** Releases its blocks. If it is on a value, it pauses but keeps `key`, and `resume` reads that value again. */
+  unload(): void {
+    if (this.isPaused) return;
+    this.#inner.unload?.();
+    this.#readAhead?.release();
+    this.source = noBytes;
+    if (!this.isValid) return;
+    this.#reach(this.key, false);
+    this.#needsSeek = true;
+    this.#pause();
+  }
+
   /** Closes the cursor and releases its files. Harmless when repeated. */
   close(): void {
     this.isValid = false;

@@ -128,6 +128,13 @@ export class BlockCursor implements Cursor {
     this.#runIndex = -1;
   }
 
+  /** Releases the block. `setBlock` must precede the next move. */
+  unload(): void {
+    this.#block = undefined;
+    this.source = noBytes;
+    this.isValid = false;
+  }
+
   seekToFirst(): void {
     this.seekToRestart(0);
   }

@@ -25,6 +25,8 @@ export interface PastWrite extends WritePosition, WriterNames {
   readonly value?: StoredValue & RoleFlags;
   /** The value that the key had at `after`. Only its first write on a page has it. */
   readonly base?: StoredValue & RoleFlags;
+  /** Set between shards if the values have been left out. */
+  readonly isDeferred?: true;
 }
 
 /** A page of writes. It may be empty although more follow. */

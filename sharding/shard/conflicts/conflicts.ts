@@ -33,6 +33,8 @@ export interface ConflictName {
 export interface Conflict extends ConflictName {
   readonly shown: ConflictSide;
   readonly lost: ConflictSide;
+  /** Set between shards if the values have been left out. */
+  readonly isDeferred?: true;
 }
 
 /** One side of a conflict. */
@@ -84,8 +86,7 @@ export async function readConflicts(
   await walkRange({ ...reading, range: markers, prefetch }, (cursor) => {
     for (const conflict of conflictsOf(cursor.key.slice(marker.length), reading)) {
       if (after !== undefined && byName(conflict, after) <= 0) continue;
-      const { key, shown, lost } = conflict;
-      sizeBytes += key.length + (shown.value?.bytes.length ?? 0) + (lost.value?.bytes.length ?? 0);
+      sizeBytes += conflictSizeOf(conflict);
       hasMore = conflicts.length === limit || (sizeBytes > sizeBytesMax && conflicts.length > 0);
       if (hasMore) return false;
       conflicts.push(conflict);
@@ -93,6 +94,11 @@ export async function readConflicts(
     return true;
   });
   return { conflicts, hasMore, version: reading.version };
+}
+
+/** Returns what a conflict adds to the size of a page. */
+export function conflictSizeOf({ key, shown, lost }: Conflict): number {
+  return key.length + (shown.value?.bytes.length ?? 0) + (lost.value?.bytes.length ?? 0);
 }
 
 /** Makes one page of those of several shards. It ends where the first of them has more. */

@@ -53,6 +53,9 @@ export interface StoreCursor {
   drain?(sink: { take(value: LocatedValue, keySize: number): boolean }): void;
   /** Goes on after a pause. Only while `isPaused`. */
   resume(): void;
+  /** As `VisibleCursor.loadedBytes` and `unload`. A store in memory needs neither. */
+  readonly loadedBytes?: number;
+  unload?(): void;
   /** Releases the files that the cursor reads. */
   close(): void;
 }

@@ -26,16 +26,17 @@ import type {
 import { contains, oldestRecorded } from "../commands/range_check.ts";
 import { ChangeKind, changesOf } from "../model/change_record.ts";
 import { ShardError } from "../model/errors.ts";
-import { checkDeadline } from "../model/failures.ts";
+import { checkDeadline, resharding } from "../model/failures.ts";
 import { roleFlagsOf } from "../model/item_role.ts";
 import { commonRange, prefixRange, treeKeyOf, treeRange, userKeyOf } from "../model/key_codec.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../model/value.ts";
 import { waitForDisk } from "./cold_reads.ts";
+import { completedWithin, type DeferringRequest, defers } from "./deferred_values.ts";
 import type { ReadContext } from "./dispatcher.ts";
-import { type RangeAt, type RangeRead, rangeRead } from "./range_read.ts";
+import { type KeyRead, type RangeAt, type RangeRead, rangeRead } from "./range_read.ts";
 
-type WritesRequest = WritesQuestion & RangeAt;
+type WritesRequest = WritesQuestion & RangeAt & DeferringRequest;
 
 const entriesPerPause = 64;
 /** Ends a page that passes many older entries. */
@@ -56,12 +57,22 @@ export const writesRead: RangeRead<WritesRequest, WritesPage> = rangeRead({
       .filter(({ prefix }) => commonRange(range, prefixRange(prefix)) !== undefined);
     const pages: WritesPage[] = [{ writes: [], drops, version: at }];
     const trees = after < at ? replica.store.shards ?? [replica.store] : [];
+    const part = {
+      ...splitWrites(request, trees.length),
+      ...trees.length > 1 && { mayDefer: true },
+    };
     for (const tree of trees) {
-      pages.push(await readTree(tree, splitWrites(request, trees.length), task));
+      pages.push(await readTree(tree, part, task));
       await task.pause();
     }
-    return mergeWrites(pages, request);
+    const merged = mergeWrites(pages, request);
+    if (trees.length <= 1) return merged;
+    return await completeWrites(merged, request, (key, one) => {
+      const tree = replica.store.treeOf?.(treeKeyOf(key)) ?? replica.store;
+      return readTree(tree, { ...one, range: { start: key, end: `${key}\0` } }, task);
+    });
   },
+  complete: completeWrites,
   split: splitWrites,
   merge: mergeWrites,
 });
@@ -118,9 +129,10 @@ function openTask(
 
 async function readTree(
   tree: ReadStore,
-  { range, from, after, at, limit, sizeBytesMax }: WritesRequest,
+  request: WritesRequest,
   task: ReadTask,
 ): Promise<WritesPage> {
+  const { range, from, after, at, limit, sizeBytesMax } = request;
   const writes: PastWrite[] = [];
   const page = { writes, drops: [], version: at };
   const { start, end } = treeRange(range);
@@ -137,26 +149,65 @@ async function readTree(
     if (entry === undefined) continue;
     const { key: treeKey, version, kind, source, valueStart, valueEnd } = entry;
     const key = userKeyOf(treeKey);
-    const isFull = writes.length >= limit || sizeBytes > sizeBytesMax ||
-      examinedCount > limit * examinedPerWriteMax;
+    const isListed = after < version && version <= at;
+    const isFull = writes.length >= limit || examinedCount > limit * examinedPerWriteMax ||
+      (isListed && sizeBytes > sizeBytesMax);
     if (isFull) return { ...page, next: { key, version } };
-    if (version <= after || version > at) continue;
+    if (!isListed) continue;
     const tombstone = kind === EntryKind.tombstone
       ? decodeTombstone(source, valueStart, valueEnd)
       : undefined;
     // Early releases wrote a tombstone for an expiry.
     if (tombstone?.isExpired) continue;
     const writer = writerNames(tombstone?.writer ?? valueWriter(source, valueStart, valueEnd));
-    const value = tombstone ? undefined : valueIn(source.slice(valueStart, valueEnd), version);
-    const base = writes.at(-1)?.key === key ? undefined : await task.lookup(() => {
+    const isLarge = defers(request, valueEnd - valueStart);
+    const value = tombstone || isLarge
+      ? undefined
+      : valueIn(source.slice(valueStart, valueEnd), version);
+    const base = isLarge || writes.at(-1)?.key === key ? undefined : await task.lookup(() => {
       const found = tree.get(treeKey, after);
+      if (found && defers(request, found.bytes.length)) return "deferred";
       return found && valueIn(found.bytes.slice(), found.version);
     });
-    writes.push({ key, version, ...writer, ...value && { value }, ...base && { base } });
-    sizeBytes += writeOverheadBytes + key.length + (value?.bytes.length ?? 0) +
-      (base?.bytes.length ?? 0);
+    if (isLarge || base === "deferred") {
+      writes.push({ key, version, ...writer, isDeferred: true });
+      sizeBytes = Infinity;
+      continue;
+    }
+    const write = { key, version, ...writer, ...value && { value }, ...base && { base } };
+    writes.push(write);
+    sizeBytes += sizeOf(write);
   }
   return page;
+}
+
+/** Reads the deferred values of a merged page, and ends it at its size. */
+async function completeWrites(
+  page: WritesPage,
+  request: WritesRequest,
+  readKey: KeyRead<WritesRequest, WritesPage>,
+): Promise<WritesPage> {
+  const writes = await completedWithin(page.writes, {
+    sizeBytesMax: request.sizeBytesMax,
+    sizeOf,
+    async read(deferred) {
+      const { key, version } = deferred;
+      const { writes: [found] } = await readKey(key, {
+        ...request,
+        from: { key, version },
+        limit: 1,
+      });
+      if (found?.version !== version) throw resharding();
+      const { base: _base, ...write } = found;
+      return page.writes.find((one) => one.key === key) === deferred ? found : write;
+    },
+  });
+  const next = page.writes.at(writes.length);
+  return { ...page, writes, ...next && { next: { key: next.key, version: next.version } } };
+}
+
+function sizeOf({ key, value, base }: PastWrite): number {
+  return writeOverheadBytes + key.length + (value?.bytes.length ?? 0) + (base?.bytes.length ?? 0);
 }
 
 function valueIn(envelope: Uint8Array, version: number): PastWrite["value"] {

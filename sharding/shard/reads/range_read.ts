@@ -16,6 +16,9 @@ export interface RangeAt {
   readonly at: number;
 }
 
+/** Runs a request for one key on its shard. */
+export type KeyRead<Request, Result> = (key: string, request: Request) => Promise<Result>;
+
 /** The parts of a range read that differ between operations. */
 export interface RangeReadSpec<Request, Result> {
   /** The name of the peer call. It never changes. */
@@ -26,6 +29,10 @@ export interface RangeReadSpec<Request, Result> {
   split?(request: Request, partCount: number): Request;
   /** Merges the results of disjoint sets of keys: shards, or permitted ranges. There may be none. */
   merge(parts: readonly Result[], request: Request): Result;
+  /** Set if the result has values. Reads those that the shards have deferred; see `deferred_values.ts`. */
+  complete?(merged: Result, request: Request, readKey: KeyRead<Request, Result>): Promise<Result>;
+  /** Set for a page in the order of keys. Returns it with its continuation if later keys have no room in it. */
+  ended?(page: Result, request: Request): Result | undefined;
 }
 
 /** The descriptor of a range read. */
@@ -42,6 +49,7 @@ export function rangeRead<Request extends RangeAt, Result>(
 ): RangeRead<Request, Result> {
   const call: ShardCall<Request, Result> = {
     name: spec.name,
+    returnsValues: spec.complete !== undefined,
     answer: (request, { shard, deadlineMs, onStep }) =>
       shard.reads.atVersion(
         { at: request.at, deadlineMs, onStep },
@@ -53,12 +61,23 @@ export function rangeRead<Request extends RangeAt, Result>(
     call,
     async gather(request, placed, { clock, deadlineMs, onStep }) {
       const shards = placed.shardsOf(request.range);
-      const payload = spec.split?.(request, shards.length) ?? request;
+      const part = spec.split?.(request, shards.length) ?? request;
+      const payload = spec.complete && shards.length > 1 ? { ...part, mayDefer: true } : part;
       const parts = await withRemoteTimeout(
         Promise.all(shards.map((shard) => shard.ask(call, payload, { deadlineMs, onStep }))),
         { clock, deadlineMs },
       );
-      return spec.merge(parts, request);
+      const merged = spec.merge(parts, request);
+      if (spec.complete === undefined) return merged;
+      const readKey: KeyRead<Request, Result> = (key, one) =>
+        placed.shardOf(key).ask(call, { ...one, range: { start: key, end: `${key}\0` } }, {
+          deadlineMs,
+          onStep,
+        });
+      return await withRemoteTimeout(spec.complete(merged, request, readKey), {
+        clock,
+        deadlineMs,
+      });
     },
   };
 }

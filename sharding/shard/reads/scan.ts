@@ -1,13 +1,15 @@
 /**
  * Lists and counts the keys of a range.
  *
- * A placed list requests a share of the page from each shard, and more from a shard whose keys run out.
+ * A placed list requests a share of the page from each shard, and more from a shard whose keys run out. It
+ * reads the large values last; see `deferred_values.ts`.
  *
  * @module
  */
 import type { KeyRange, ScanOptions, ScanResult, StoredEntry } from "../api/database.ts";
 import { ownerOf } from "../conflicts/owner.ts";
 import { linksOf } from "../conflicts/settings.ts";
+import { resharding } from "../model/failures.ts";
 import { Heap } from "../model/heap.ts";
 import { roleFlagsOf } from "../model/item_role.ts";
 import { userKeyOf } from "../model/key_codec.ts";
@@ -19,6 +21,7 @@ import {
   valueWriter,
   withExtendedFields,
 } from "../model/value.ts";
+import { type DeferringRequest, defers } from "./deferred_values.ts";
 import type {
   PlacedExecutor,
   ReadContext,
@@ -28,6 +31,7 @@ import type {
 } from "./dispatcher.ts";
 import { type RangeAt, type RangeRead, rangeRead, walkOf } from "./range_read.ts";
 import { withRemoteTimeout } from "./remote_timeout.ts";
+import { gatherStoredValues } from "./values.ts";
 
 /** A request for one page. */
 export interface ScanRequest
@@ -40,23 +44,35 @@ const noBytes = new Uint8Array(0);
 const shareFactor = 1.25;
 const spareCount = 8;
 
+/** An entry of a shard. With `deferredBytes`, its value of that size has been left out. */
+type PartEntry = StoredEntry & { readonly deferredBytes?: number };
+
+interface PagePart extends ScanResult {
+  readonly entries: readonly PartEntry[];
+}
+
 /** The entries of one shard for a page. */
 interface Lane {
   readonly shard: ShardClient;
-  entries: readonly StoredEntry[];
+  entries: readonly PartEntry[];
   place: number;
   hasMore: boolean;
 }
 
-const scanCall: ShardCall<ScanRequest, ScanResult> = {
+const scanCall: ShardCall<ScanRequest & DeferringRequest, PagePart> = {
   name: "scan",
   returnsValues: true,
   limitPage: (request, sizeBytesMax): ScanRequest => ({
     ...request,
     sizeBytesMax: Math.min(request.sizeBytesMax, sizeBytesMax),
   }),
-  answer: ({ range, ...options }, { shard, deadlineMs, onStep }) =>
-    shard.reads.scan(range, { ...options, deadlineMs, onStep }),
+  async answer({ range, ...options }, { shard, deadlineMs, onStep }) {
+    const page = await shard.reads.scan(range, { ...options, deadlineMs, onStep });
+    // Only the first entry can exceed the size of a page.
+    const [first] = page.entries;
+    if (first === undefined || !defers(options, first.bytes.length)) return page;
+    return { ...page, entries: [{ ...first, bytes: noBytes, deferredBytes: first.bytes.length }] };
+  },
 };
 
 /** Reads one page of a range. */
@@ -112,10 +128,28 @@ async function readPage(request: ScanRequest, context: ReadContext): Promise<Sca
 }
 
 async function gatherPage(
+  request: ScanRequest,
+  placed: PlacedExecutor,
+  context: ReadContext,
+): Promise<ScanResult> {
+  const page = await mergeParts(request, placed, context);
+  const keys = page.entries.filter(({ deferredBytes }) => deferredBytes).map(({ key }) => key);
+  if (keys.length === 0) return page;
+  const values = await gatherStoredValues({ keys, at: request.at }, placed, context);
+  const entries = page.entries.map(({ deferredBytes, ...entry }) => {
+    if (deferredBytes === undefined) return entry;
+    const value = values.get(entry.key);
+    if (value?.version !== entry.version) throw resharding();
+    return { ...entry, bytes: value.bytes };
+  });
+  return { ...page, entries };
+}
+
+async function mergeParts(
   { range, at, limit, sizeBytesMax, reverse, keysOnly, withOwners }: ScanRequest,
   placed: PlacedExecutor,
   { deadlineMs, onStep }: ReadContext,
-): Promise<ScanResult> {
+): Promise<PagePart> {
   const shards = placed.shardsOf(range);
   const share = (all: number) => Math.min(all, Math.ceil(shareFactor * all / shards.length));
   const asked = {
@@ -125,6 +159,7 @@ async function gatherPage(
     withOwners,
     limit: Math.min(limit, share(limit) + spareCount),
     sizeBytesMax: share(sizeBytesMax),
+    mayDefer: shards.length > 1,
   };
   const fill = async (lane: Lane, rest: KeyRange) => {
     const part = await lane.shard.ask(scanCall, { ...asked, range: rest }, {
@@ -139,7 +174,7 @@ async function gatherPage(
   if (lanes.length === 1) {
     return { entries: lanes[0].entries, hasMore: lanes[0].hasMore, version: at };
   }
-  const entries: StoredEntry[] = [];
+  const entries: PartEntry[] = [];
   let sizeBytes = 0;
   const heap = new Heap(
     lanes.filter(({ entries }) => entries.length > 0),
@@ -147,7 +182,7 @@ async function gatherPage(
   );
   for (let lane = heap.first; lane !== undefined; lane = heap.first) {
     const entry = lane.entries[lane.place++];
-    sizeBytes += entry.key.length + entry.bytes.length;
+    sizeBytes += entry.key.length + (entry.deferredBytes ?? entry.bytes.length);
     const isFull = entries.length === limit || (sizeBytes > sizeBytesMax && entries.length > 0);
     if (isFull) return { entries, hasMore: true, version: at };
     entries.push(entry);

@@ -86,8 +86,8 @@ export const valuesRead: ShardRead<
     return { values: keys.map((key) => decoded(store.get(treeKeyOf(key), at))), version: at };
   },
   async gather({ keys, at }, placed, context) {
-    const found = await gatherValues({ keys, at, sizeBytesMax: Infinity }, placed, context);
-    return { values: keys.map((key) => decoded(found.get(key))), version: at };
+    const found = await gatherStoredValues({ keys, at }, placed, context);
+    return { values: keys.map((key) => found.get(key)), version: at };
   },
 };
 
@@ -115,23 +115,34 @@ export const transactionRead: ShardRead<
   },
   async gather({ command, at, sizeBytesMax }, placed, context) {
     const checks = keyChecksOf(command.checks);
-    const keysOf = (needsValue: boolean) =>
-      checks.filter((check) =>
-        ("where" in check || "token" in check || "attribute" in check) === needsValue
-      )
-        .map(({ key }) => key);
+    const { versions = [], conditions = [], compares = [] } = Object.groupBy(
+      checks,
+      (check) =>
+        "where" in check || "token" in check
+          ? "conditions"
+          : "attribute" in check
+          ? "compares"
+          : "versions",
+    );
+    const keysOf = (some: typeof checks) => some.map(({ key }) => key);
     const leases = checks.filter((check) => "lease" in check).map(({ lease }) => lease);
-    const [checked, examined, read, records] = await Promise.all([
-      gatherValues({ at, sizeBytesMax, keys: keysOf(false), keysOnly: true }, placed, context),
-      gatherValues({ at, sizeBytesMax: examinedSizeBytesMax, keys: keysOf(true) }, placed, context),
+    const [checked, examined, compared, read, records] = await Promise.all([
+      gatherValues({ at, sizeBytesMax, keys: keysOf(versions), keysOnly: true }, placed, context),
+      gatherValues(
+        { at, sizeBytesMax: examinedSizeBytesMax, keys: keysOf(conditions) },
+        placed,
+        context,
+      ),
+      // No limit applies to these, so none may be left out.
+      gatherValues({ at, sizeBytesMax: Infinity, keys: keysOf(compares) }, placed, context),
       gatherValues({ at, sizeBytesMax, keys: command.reads }, placed, context),
-      gatherValues({ at, sizeBytesMax, keys: leases, areLeases: true }, placed, context),
+      gatherValues({ at, sizeBytesMax: Infinity, keys: leases, areLeases: true }, placed, context),
     ]);
     const recordsByEntry = new Map(leases.map((id) => [recordEntryOf(id), records.get(id)]));
     const get = (treeKey: string) => {
       if (recordsByEntry.has(treeKey)) return recordsByEntry.get(treeKey);
       const key = userKeyOf(treeKey);
-      return read.get(key) ?? examined.get(key) ?? checked.get(key);
+      return read.get(key) ?? examined.get(key) ?? compared.get(key) ?? checked.get(key);
     };
     const source = { store: { get }, version: at, sizeBytesMax };
     return await runSteps(evaluateReadsInSteps(command, source), context.clock);
@@ -143,19 +154,56 @@ export function decoded(found: StoreValue | undefined): StoredValue | undefined 
   return found === undefined ? undefined : decodeValue(found.bytes, found.version);
 }
 
+/** Reads the values of keys on placed shards. */
+export async function gatherStoredValues(
+  { keys, at }: KeysAt,
+  placed: PlacedExecutor,
+  limits: ReadLimits,
+): Promise<ReadonlyMap<string, StoredValue | undefined>> {
+  const found = await gatherValues({ keys, at, sizeBytesMax: Infinity }, placed, limits);
+  return new Map(keys.map((key) => [key, decoded(found.get(key))]));
+}
+
+/**
+ * Reads keys up to the first with which their values exceed `sizeBytesMax`. Each shard gets a share of that size, and
+ * is asked again for the keys that it has left out.
+ */
 async function gatherValues(
   request: ValuesRequest,
   placed: PlacedExecutor,
   { deadlineMs }: ReadLimits,
 ): Promise<ReadonlyMap<string, StoreValue | undefined>> {
-  const byShard = Map.groupBy(
-    request.keys,
-    (key) => placed.shardOf(request.areLeases === true ? leaseKeyOf(key) : key),
-  );
-  const found = await Promise.all([...byShard].map(async ([shard, keys]) => {
-    const values = await shard.ask(valuesCall, { ...request, keys }, { deadlineMs });
-    return keys.map((key, place) => [key, values[place]] as const);
-  }));
-  // A key that comes twice may be left out the second time.
-  return new Map(found.flat().reverse());
+  const found = new Map<string, StoreValue | undefined>();
+  let { keys } = request;
+  const dropExcess = (): void => {
+    let sizeBytes = 0;
+    const last = keys.findIndex((key) =>
+      (sizeBytes += found.get(key)?.bytes.length ?? 0) > request.sizeBytesMax
+    );
+    if (last >= 0) keys = keys.slice(0, last + 1);
+    if (keys === request.keys) return;
+    const kept = new Set(keys);
+    for (const key of found.keys()) if (!kept.has(key)) found.delete(key);
+  };
+  let receivedBytes = 0;
+  for (let missing = keys; missing.length > 0; missing = keys.filter((key) => !found.has(key))) {
+    const byShard = Map.groupBy(
+      new Set(missing),
+      (key) => placed.shardOf(request.areLeases === true ? leaseKeyOf(key) : key),
+    );
+    const sizeBytesMax = request.sizeBytesMax / byShard.size;
+    await Promise.all([...byShard].map(async ([shard, asked]) => {
+      const payload = { ...request, keys: asked, sizeBytesMax };
+      const values = await shard.ask(valuesCall, payload, { deadlineMs });
+      let sizeBytes = 0;
+      // A key that was left out looks like one without a value, but follows the share.
+      for (let place = 0; place < asked.length && sizeBytes <= sizeBytesMax; place++) {
+        found.set(asked[place], values[place]);
+        sizeBytes += values[place]?.bytes.length ?? 0;
+      }
+      receivedBytes += sizeBytes;
+      if (receivedBytes > request.sizeBytesMax) dropExcess();
+    }));
+  }
+  return found;
 }

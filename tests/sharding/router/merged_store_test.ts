@@ -1,9 +1,11 @@
-import { deepEqual, equal, throws } from "node:assert/strict";
+import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { MergedStore } from "../../../sharding/router/merged_store.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import type { StoreCursor } from "../../../sharding/shard/model/replica_store.ts";
-import { EntryKind } from "../../../storage/mod.ts";
+import { sumBy } from "../../../storage/env/mod.ts";
+import { EntryKind, ReadTask } from "../../../storage/mod.ts";
+import { applyEntry, memoryDisk, openEngine } from "../../support/storage/engine_fixture.ts";
 import { ModelStore } from "../../support/sharding/model_store.ts";
 import * as fc from "../../support/fast_check.ts";
 
@@ -92,4 +94,62 @@ Deno.test("MergedStore.cursor() closes what is open if one tree cannot be read",
   const merged = new MergedStore(new ShardMap(2, { kind: "tag" }), [sound, damaged]);
   throws(() => merged.cursor({ start: "k", end: "l", version: 1 }), /a block/);
   equal(closedCount, 1);
+});
+
+Deno.test("a cursor over many shards keeps the large blocks of only a few, and misses no value", async () => {
+  const map = new ShardMap(32, { kind: "tag" });
+  const keys = Array.from({ length: 160 }, (_, at) => `k${String(at).padStart(3, "0")}`);
+  const textOf = (key: string): string => key.padEnd(keys.indexOf(key) % 3 === 0 ? 4 : 500_000);
+  const deleted = keys.filter((_, at) => at % 7 === 0);
+  await using stack = new AsyncDisposableStack();
+  const cursors: StoreCursor[] = [];
+  const engines = await Promise.all(Array.from({ length: map.count }, async (_, shard) => {
+    const engine = await openEngine({ disk: memoryDisk() });
+    stack.defer(() => engine.close());
+    const writes = (some: string[], valueOf: (key: string) => string | undefined) =>
+      some.filter((key) => map.shardOf(key) === shard)
+        .map((key) => ({ key: treeKeyOf(key), value: valueOf(key) }));
+    applyEntry(engine, writes(keys, textOf));
+    await engine.flush();
+    applyEntry(engine, writes(deleted, () => undefined));
+    const open = engine.cursor.bind(engine);
+    engine.cursor = (range) => {
+      const cursor = open(range);
+      cursors.push(cursor);
+      return cursor;
+    };
+    return engine;
+  }));
+  const wanted = keys.filter((key) => !deleted.includes(key)).map(textOf);
+  for (
+    const [mode, reverse] of (["sync", "async"] as const).flatMap((mode) =>
+      [[mode, false], [mode, true]] as const
+    )
+  ) {
+    for (const engine of engines) engine.readPolicy.mode = mode;
+    cursors.length = 0;
+    using task = new ReadTask();
+    const cursor = new MergedStore(map, engines).cursor({
+      ...treeRange({}),
+      version: 2,
+      reverse,
+      task,
+    });
+    const found: string[] = [];
+    while (cursor.isValid || cursor.isPaused) {
+      if (cursor.isPaused) {
+        await task.pause();
+        cursor.resume();
+        continue;
+      }
+      const heldBytes = sumBy(cursors, ({ loadedBytes = 0 }) => loadedBytes);
+      if (found.length < 4) ok(heldBytes < 11_000_000, `${heldBytes} bytes`);
+      found.push(
+        new TextDecoder().decode(cursor.source.subarray(cursor.valueStart, cursor.valueEnd)),
+      );
+      cursor.next();
+    }
+    cursor.close();
+    deepEqual(found, reverse ? wanted.toReversed() : wanted);
+  }
 });
