@@ -130,7 +130,7 @@ export class Proxy {
     const { request, deadlineMs } = exchange;
     const { clock, closing } = this.#config.context;
     const isRead = request.method === "GET" || exchange.method === "HEAD";
-    const body = isRead || exchange.isBodyDiscarded || request.body === null
+    const body = isRead || exchange.isBodyDiscarded || exchange.resources.lacksBody
       ? null
       : await exchange.resources.readBody(limits);
     if (body !== null && exchange.resources.hasRate) {

@@ -12,7 +12,6 @@ import { type Clock, countBuffer, joinInSteps, runSteps } from "../../storage/en
 import { type Caller, tokenEnded } from "../access/caller.ts";
 import { DirectRequest } from "../wire/direct_request.ts";
 import { RequestError } from "../wire/errors.ts";
-import { wasReset } from "../wire/stream_resets.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
 import { valueSizeAdvice } from "../wire/limits.ts";
 
@@ -34,10 +33,6 @@ export interface BodyLimits {
 
 /** Used part of an `Exchange`. */
 export interface BodyOwner {
-  /** Set if the runtime serves the request over HTTP/2. */
-  readonly http2?: object;
-  /** The requests in progress on its thread. */
-  readonly neighborCount?: number;
   readonly request: Request;
   /** Time of its arrival, on the monotonic clock. */
   readonly startedAtMs: number;
@@ -115,10 +110,6 @@ export class BodyReader {
     const expectedBytes = declaredBytes || Math.min(limits.sizeBytesMax, fittingBytes);
     const reader = limits.isCrowded === true ? smallReads(body, declaredBytes) : body.getReader();
     const cancel = () => void reader.cancel().catch(() => undefined);
-    // Without a declared length, only the signal tells the reset of an HTTP/2 stream from its end.
-    const signal = declaredBytes === 0 && owner.http2 !== undefined
-      ? owner.request.signal
-      : undefined;
     const chunks: Uint8Array[] = [];
     let sizeBytes = 0;
     for (;;) {
@@ -144,8 +135,7 @@ export class BodyReader {
       chunks.push(bufferBytes > 1.25 * value.length ? new Uint8Array(value) : value);
       countBuffer(bufferBytes);
     }
-    const isReset = signal !== undefined && await wasReset(signal, owner.neighborCount ?? 0);
-    if (sizeBytes < declaredBytes || isReset) throw abortedByClient();
+    if (sizeBytes < declaredBytes) throw abortedByClient();
     if (
       chunks.length === 1 && chunks[0].buffer.byteLength === sizeBytes && limits.isCrowded === true
     ) {
@@ -196,7 +186,7 @@ export class BodyReader {
 }
 
 /** Also for a body that is shorter than declared: the runtime reports some resets of an HTTP/2 stream as its end. */
-function abortedByClient(): RequestError {
+export function abortedByClient(): RequestError {
   return new RequestError(
     "invalid_request",
     "Cannot read the body: the client aborted the request",

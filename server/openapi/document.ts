@@ -7,6 +7,7 @@
  * @module
  */
 import { type ProblemCode, problemKinds } from "../wire/errors.ts";
+import { bodyKindOf } from "../middleware/body_end.ts";
 import type { Route } from "../middleware/route.ts";
 import type { JsonSchema } from "../wire/fields.ts";
 import { mediaTypes } from "../wire/forms.ts";
@@ -101,6 +102,7 @@ export function problemsOf(route: Route): readonly ProblemCode[] {
     ["not_acceptable", forms.length > 1],
     ["precondition_failed", headers.includes("If-Match")],
     ["request_timeout", body !== undefined],
+    ["length_required", bodyKindOf(route) !== undefined],
     ["request_too_large", body !== undefined && body !== "bytes"],
     ["value_too_large", body === "bytes" && !problems.includes("request_too_large")],
     ["unsupported_media_type", body !== undefined],

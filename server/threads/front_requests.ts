@@ -14,7 +14,7 @@ import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { type Original, originals } from "../middleware/shared_body.ts";
 import { asUrgent, type Port } from "../channels/port.ts";
-import { wasReset } from "../wire/stream_resets.ts";
+import { hasBodyEnded, hasFraming, wasReset } from "../wire/unframed_body.ts";
 
 type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -27,6 +27,7 @@ interface Question {
   /** The client's port, if it uses HTTP/2. The note `response_sent` then follows the answer. */
   readonly http2Port: number | undefined;
   readonly hasBody: boolean;
+  readonly isUnframed: boolean;
 }
 
 interface Answer {
@@ -49,12 +50,13 @@ export function passRequests(
   return async (request, connection) => {
     const { method, url, signal } = request;
     const id = ++lastId;
-    const given = method === "GET" || method === "HEAD" ? null : request.body;
+    const { body: given, isUnframed } = method === "GET" || method === "HEAD"
+      ? { body: null, isUnframed: false }
+      : await bodyOf(request, { connection, requestCount });
     // HTTP/2 has no `Host`.
     const sent = request.headers.has("host") ? undefined : connection?.completed?.catch(() => {});
-    const mayBeReset = sent !== undefined && !request.headers.has("content-length");
     if (given !== null) {
-      bodies.offer(id, given, () => mayBeReset && wasReset(signal, requestCount()));
+      bodies.offer(id, given, () => isUnframed && wasReset(request, requestCount()));
     }
     const onLeft = () => port.note("request_left", id);
     signal.addEventListener("abort", onLeft);
@@ -69,6 +71,7 @@ export function passRequests(
         address,
         http2Port,
         hasBody: !!given,
+        isUnframed,
       };
       const answering = port.call<Answer>("request", head satisfies Question);
       if (signal.aborted) onLeft();
@@ -105,7 +108,7 @@ export function answerRequests(port: Port, handle: Handler): void {
   });
   port.onClose(() => unsent.forEach((onSent) => onSent()));
   port.handle("request", async (question: Question): Promise<Answer> => {
-    const { id, method, url, headers, address, http2Port, hasBody } = question;
+    const { id, method, url, headers, address, http2Port, hasBody, isUnframed } = question;
     const left = new AbortController();
     inWork.set(id, left);
     try {
@@ -118,6 +121,7 @@ export function answerRequests(port: Port, handle: Handler): void {
       Object.defineProperties(request, { url: { value: url }, method: { value: method } });
       const response = await handle(request, {
         remoteAddr: { hostname: address, port: http2Port },
+        isUnframed,
         ...http2Port !== undefined &&
           { completed: new Promise<void>((onSent) => unsent.set(id, onSent)) },
       });
@@ -139,6 +143,21 @@ export function answerRequests(port: Port, handle: Handler): void {
       inWork.delete(id);
     }
   });
+}
+
+/** Returns the body to pass on: null if the request has none, and no header says so. */
+async function bodyOf(
+  request: Request,
+  { connection, requestCount }: { readonly connection?: Connection; requestCount(): number },
+): Promise<{ readonly body: ReadableStream<Bytes> | null; readonly isUnframed: boolean }> {
+  // No route takes a body with DELETE.
+  const isUnframed = connection !== undefined && request.method !== "DELETE" &&
+    !hasFraming((name) => request.headers.get(name));
+  if (!isUnframed || !await hasBodyEnded(request)) return { body: request.body, isUnframed };
+  const bytes = await request.bytes();
+  return bytes.length === 0 && !await wasReset(request, requestCount())
+    ? { body: null, isUnframed: false }
+    : { body: ReadableStream.from([bytes]), isUnframed };
 }
 
 interface OfferedBody {

@@ -173,6 +173,12 @@ export const problemKinds = {
     description:
       "Start again without the old version, cursor or session. A session of another site gets it too.",
   },
+  length_required: {
+    status: 411,
+    title: "Length required",
+    description:
+      "The body cannot be told from a cancelled upload. Send `Content-Length`, or chunks over HTTP/1.1.",
+  },
   precondition_failed: {
     status: 412,
     title: "Precondition failed",

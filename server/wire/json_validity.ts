@@ -4,7 +4,7 @@
  * @module
  */
 import type { Steps } from "../../storage/env/mod.ts";
-import { JsonScanner, scanJson, textStart } from "../node/values.ts";
+import { documentForm, JsonScanner, scanJson, textStart } from "../node/values.ts";
 
 /** A text of this size is scanned at once. A larger one is scanned in steps of this size. */
 export const jsonStepSizeBytes = 262_144;
@@ -29,4 +29,10 @@ export function* isValidJsonInSteps(bytes: Uint8Array): Steps<boolean> {
 /** Returns the first byte of the value in a JSON text. */
 export function firstJsonByteOf(bytes: Uint8Array): number | undefined {
   return bytes.subarray(textStart(bytes)).find((byte) => byte > 0x20);
+}
+
+/** Returns whether a media type declares JSON. */
+export function isJsonType(contentType: string): boolean {
+  const form = documentForm(contentType);
+  return form === "json" || form === "+json";
 }

@@ -8,9 +8,14 @@
 import { runSteps, StepMeter, type Steps } from "../../../storage/env/mod.ts";
 import { prefersVerbatim } from "../../access/old_values.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { documentForm, type NewValue, newValueOf, traitsOf } from "../../node/mod.ts";
+import { type NewValue, newValueOf, traitsOf } from "../../node/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { isValidJson, isValidJsonInSteps, jsonStepSizeBytes } from "../../wire/json_validity.ts";
+import {
+  isJsonType,
+  isValidJson,
+  isValidJsonInSteps,
+  jsonStepSizeBytes,
+} from "../../wire/json_validity.ts";
 import { isEnqueue } from "../queues/queue_enqueue.ts";
 
 /** The fields that state a value, in an item that was parsed without an error. */
@@ -70,11 +75,6 @@ export function* findInvalidJson(
     if ((meter ??= new StepMeter()).isDue(bytes.length)) yield;
   }
   return errors;
-}
-
-function isJsonType(contentType: string): boolean {
-  const form = documentForm(contentType);
-  return form === "json" || form === "+json";
 }
 
 function invalidJson(field?: string): RequestError {

@@ -1,0 +1,48 @@
+/**
+ * A request to `Deno.serve` with neither `Content-Length` nor `Transfer-Encoding`.
+ *
+ * It either has no body, or an HTTP/2 stream whose reset the runtime reports as the end. The runtime shows neither the
+ * protocol nor END_STREAM, but its first access to the body has one of three outcomes:
+ *
+ * - A failing stream, if the request has been reset.
+ * - A byte stream, if the body is still open. Its end proves nothing.
+ * - A plain stream of buffered bytes, if the body has ended. If that is empty, the request has no body.
+ *
+ * @module
+ */
+import { nextSocketPoll } from "../../storage/env/mod.ts";
+
+/** The runtime completes at most 128 operations between two polls of its sockets. Both have a safety factor of two. */
+const pollCountMin = 4;
+const requestsPerPoll = 64;
+
+/** Returns whether the headers of a request let the runtime, or the reader, detect a body that ends early. */
+export function hasFraming(header: (name: string) => string | null): boolean {
+  return header("content-length") !== null || header("transfer-encoding") !== null;
+}
+
+/** Makes the first access to the body, and returns whether it had ended by then. */
+export async function hasBodyEnded(request: Request): Promise<boolean> {
+  // A signal that is created after the reset never aborts.
+  void request.signal;
+  // A reset that arrives with the headers takes effect only after the runtime's call of the handler has returned.
+  await nextSocketPoll();
+  try {
+    request.body?.getReader({ mode: "byob" }).releaseLock();
+    return request.body === null;
+  } catch {
+    return true;
+  }
+}
+
+/**
+ * Returns whether a request was reset, once its body has been read. This catches a reset that the runtime had received
+ * but not yet acted on in `hasBodyEnded`, and one that follows a complete message. It is no proof of the opposite.
+ *
+ * @param requestCount The requests in progress on this thread, whose operations may complete first.
+ */
+export async function wasReset({ signal }: Request, requestCount: number): Promise<boolean> {
+  const pollCount = pollCountMin + Math.floor(requestCount / requestsPerPoll);
+  for (let count = 0; count < pollCount && !signal.aborted; count++) await nextSocketPoll();
+  return signal.aborted;
+}
