@@ -1,5 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { Buffer } from "node:buffer";
+import { setImmediate } from "node:timers/promises";
 import { until } from "../../cluster/cluster_life.ts";
 import { freePorts } from "../../support/free_ports.ts";
 import { canUse, startListening } from "../../support/installed_programs.ts";
@@ -13,6 +14,7 @@ import {
   fields,
   type Frame,
   HEADERS,
+  PING,
   RawClient,
   RESET,
 } from "../raw_http2.ts";
@@ -182,20 +184,26 @@ Deno.test("a value is stored if it has a length, or the chunks of HTTP/1.1", () 
     equal(await put(stream(), http2), 411);
   }));
 
+/** Starts an HAProxy that speaks HTTP/2 to an address, and returns its port. */
+async function startProxy(address: string, stack: AsyncDisposableStack): Promise<number> {
+  const [port] = freePorts(1);
+  const path = Deno.makeTempFileSync({ prefix: "ankylo_haproxy_" });
+  stack.defer(() => Deno.removeSync(path));
+  Deno.writeTextFileSync(
+    path,
+    "defaults\n mode http\n timeout connect 1m\n timeout client 1m\n timeout server 1m\n" +
+      `listen api\n bind 127.0.0.1:${port}\n server node ${address} proto h2\n`,
+  );
+  stack.use(await startListening(["haproxy", "-db", "-f", path], port));
+  return port;
+}
+
 Deno.test("behind HAProxy with HTTP/2, only a whole upload is stored", {
   ignore: !canUse("haproxy"),
 }, () =>
   withNode(async (_run, { url }) => {
-    const [port] = freePorts(1);
     await using stack = new AsyncDisposableStack();
-    const path = Deno.makeTempFileSync({ prefix: "ankylo_haproxy_" });
-    stack.defer(() => Deno.removeSync(path));
-    Deno.writeTextFileSync(
-      path,
-      "defaults\n mode http\n timeout connect 1m\n timeout client 1m\n timeout server 1m\n" +
-        `listen api\n bind 127.0.0.1:${port}\n server node ${new URL(url).host} proto h2\n`,
-    );
-    stack.use(await startListening(["haproxy", "-db", "-f", path], port));
+    const port = await startProxy(new URL(url).host, stack);
     const idleCount = await inWorkCount(url);
     for (const chunks of ["e\r\nthe first half\r\n", ""]) {
       // HAProxy shares its connection to the node from a client's second request on.
@@ -211,4 +219,55 @@ Deno.test("behind HAProxy with HTTP/2, only a whole upload is stored", {
     }
     deepEqual(await entriesOf(url), []);
     await checkWholeRequests(url, port);
+  }));
+
+for (const isProxied of [false, true]) {
+  Deno.test(`etcd's port needs no length, ${isProxied ? "behind HAProxy" : "directly"}`, {
+    ignore: isProxied && !canUse("haproxy"),
+  }, () => {
+    const [etcdPort] = freePorts(1);
+    return withNode(async (_run, { url }) => {
+      await using stack = new AsyncDisposableStack();
+      const port = isProxied ? await startProxy(`127.0.0.1:${etcdPort}`, stack) : etcdPort;
+      const grpcPut = (message: string): Upload => [
+        "POST",
+        "/etcdserverpb.KV/Put",
+        "application/grpc",
+        `\0\0\0\0\x06${message}`,
+      ];
+      // The message is cut after its key.
+      const cut = framesOf(grpcPut("\x0a\x01c"));
+      stack.use(
+        await RawClient.http2(port, ...cut, {
+          type: RESET,
+          stream: 1,
+          payload: Buffer.of(0, 0, 0, 8),
+        }),
+      );
+      await sendWithoutLength(port, grpcPut("\x0a\x01a\x12\x011"));
+      await sendWithoutLength(port, ["POST", "/v3/kv/put", json, '{"key":"Yg==","value":"MQ=="}']);
+      equal((await entriesOf(url)).length, 2);
+    }, { etcdListen: `127.0.0.1:${etcdPort}` });
+  });
+}
+
+Deno.test("no empty value is stored among many resets that closely follow their headers", () =>
+  withNode(async (_run, { url }) => {
+    const idleCount = await inWorkCount(url);
+    const [head] = framesOf(["PUT", "/v1/kv/a", "", ""], { headers: { host: "127.0.0.1" } });
+    const streams = Array.from({ length: 15 }, (_, at) => 2 * at + 1);
+    const reset = { type: RESET, payload: Buffer.of(0, 0, 0, 8) };
+    await using stack = new AsyncDisposableStack();
+    await Promise.all(Array.from({ length: 100 }, async (_, at) => {
+      const client = stack.use(await RawClient.http2(Number(new URL(url).port)));
+      for (const stream of streams) {
+        client.send({ ...head, stream });
+        for (let turn = 0; turn < at + stream; turn++) await setImmediate();
+        client.send({ ...reset, stream });
+      }
+      client.send({ type: PING, payload: Buffer.alloc(8) });
+      await client.until(() => client.frames.some(({ type }) => type === PING));
+    }));
+    await until("the uploads' end", async () => await inWorkCount(url) <= idleCount);
+    deepEqual(await entriesOf(url), []);
   }));
