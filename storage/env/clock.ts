@@ -33,6 +33,8 @@ export interface Clock {
   defer(run: () => void): void;
   /** Resolves after the events that already wait. Long loops call it to let other work run. */
   yield(): Promise<void>;
+  /** Tells whether new jobs have used up this turn of the event loop. @param nowMs The monotonic time. */
+  isTurnSpent?(nowMs: number): boolean;
 }
 
 /** The end of a call, on the monotonic clock. */

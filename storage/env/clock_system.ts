@@ -9,6 +9,7 @@
  * @module
  */
 import type { Clock, Timer } from "./clock.ts";
+import { TurnBudget } from "./turn_budget.ts";
 
 /** The clocks of the host, in milliseconds. */
 export interface HostClocks {
@@ -160,11 +161,22 @@ export class SystemClock implements Clock {
   }
 }
 
-/** The clock of a thread that serves sockets. The pauses of its long jobs admit network input. */
-export class ServingClock extends SystemClock {
+const pollingClock = new class extends SystemClock {
   override yield(): Promise<void> {
     if (performance.now() - polledAtMs < pollIntervalMs) return super.yield();
     // Each job resumes in its own callback. Otherwise all slices would begin at once, and the first job would use them up.
     return nextSocketPoll().then(() => super.yield());
+  }
+}();
+const turnBudget = new TurnBudget(pollingClock);
+
+/** The clock of a thread that serves sockets. The pauses of its long jobs admit network input. */
+export class ServingClock extends SystemClock {
+  override yield(): Promise<void> {
+    return turnBudget.pause();
+  }
+
+  isTurnSpent(nowMs: number): boolean {
+    return turnBudget.isSpent(nowMs);
   }
 }

@@ -20,7 +20,9 @@ const extensionMsMax = 25;
 const guaranteedUntilMs = new WeakMap<SliceClock, number>();
 
 /** Only a job with a `threadShare` needs `sleep`. */
-export type SliceClock = Pick<Clock, "monotonicMs" | "yield"> & Partial<Pick<Clock, "sleep">>;
+export type SliceClock =
+  & Pick<Clock, "monotonicMs" | "yield" | "isTurnSpent">
+  & Partial<Pick<Clock, "sleep">>;
 
 /** How a job shares the thread. */
 export interface SliceOptions {
@@ -47,6 +49,8 @@ export class Slices {
   readonly #options: SliceOptions;
   #threadShare: number;
   #startMs: number;
+  /** Until its first pause, the job shares the budget of a turn with the other new jobs. */
+  #isNew = true;
 
   constructor(clock: SliceClock, options: SliceOptions = {}) {
     this.#clock = clock;
@@ -57,7 +61,10 @@ export class Slices {
 
   /** The time by which the slice has exceeded its length; negative while it lasts. Reads the clock. */
   get overrunMs(): number {
-    return this.#clock.monotonicMs() - this.#startMs - (this.#options.sliceMs ?? 2);
+    const nowMs = this.#clock.monotonicMs();
+    const overrunMs = nowMs - this.#startMs - (this.#options.sliceMs ?? 2);
+    const isCutShort = this.#isNew && this.#clock.isTurnSpent?.(nowMs) === true;
+    return isCutShort ? Math.max(0, overrunMs) : overrunMs;
   }
 
   /** True once the job should pause. Reads the clock. */
@@ -93,6 +100,7 @@ export class Slices {
 
   /** Lets other work run, for long enough to keep to the job's share, and begins a new slice. */
   async pause(): Promise<void> {
+    this.#isNew = false;
     const clock = this.#clock;
     const share = this.#threadShare;
     const { isUnlimitedWhenQuiet = false } = this.#options;
