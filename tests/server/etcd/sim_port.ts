@@ -22,7 +22,7 @@ export type Settings = NonNullable<Parameters<typeof SimMember.open>[3]> & {
 export class SimPort {
   readonly member: SimMember;
   readonly server: RequestServer;
-  readonly #handle: ReturnType<typeof etcdHandler>;
+  readonly handle: ReturnType<typeof etcdHandler>;
 
   constructor(member: SimMember, api?: Partial<AppConfig>) {
     const { node, disk, clock, fatal } = this.member = member;
@@ -39,12 +39,12 @@ export class SimPort {
     });
     // The resident size of the test runner must not count.
     Object.assign(this.server.admission.memory, { allows: () => true, prepareFor() {} });
-    this.#handle = etcdHandler(this.server);
+    this.handle = etcdHandler(this.server);
   }
 
   /** Sends a request. The caller advances the time, and reads the response. */
   async post(path: string, body: BodyInit, headers?: HeadersInit): Promise<Response> {
-    return await this.#handle(
+    return await this.handle(
       new Request(`http://localhost${path}`, { method: "POST", body, headers }),
     );
   }

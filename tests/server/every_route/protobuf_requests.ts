@@ -50,23 +50,38 @@ const etcdMethods: Readonly<Record<string, readonly [MessageName, gatewayPath?: 
   "Health/Watch": ["HealthCheckRequest"],
 };
 
-/** Returns random messages of a method, each for gRPC and for the JSON gateway. */
-export function etcdRequests({ path }: RouteDescription, words: Vocabulary): GeneratedRequest[] {
+/** Returns the request message of a method, and its path in the gateway. */
+export function etcdMethodOf(
+  { path }: RouteDescription,
+): readonly [MessageName, gatewayPath?: string] {
   const method = etcdMethods[path.slice(path.lastIndexOf(".") + 1)];
   ok(method !== undefined, `Add ${path} to etcdMethods`);
-  const [name, gatewayPath] = method;
+  return method;
+}
+
+/** Returns random messages of a method, each for gRPC and for the JSON gateway. */
+export function etcdRequests(route: RouteDescription, words: Vocabulary): GeneratedRequest[] {
+  const [name, gatewayPath] = etcdMethodOf(route);
   const length = name === "Empty" ? 1 : /Range|Txn|Watch/.test(name) ? 60 : 12;
   return Array.from({ length }).flatMap((): GeneratedRequest[] => {
     const fields = drawMessage(schemaOf(name), words);
-    const grpc: GeneratedRequest = {
-      ...{ port: "grpc", method: "POST", target: path },
-      headers: { "content-type": "application/grpc" },
-      body: framed([encodeMessage(name, fields)]),
-    };
-    if (gatewayPath === undefined) return [grpc];
-    const body = new TextEncoder().encode(messageJson(name, fields));
-    return [grpc, { ...grpc, port: "gateway", target: `/v3/${gatewayPath}`, headers: {}, body }];
+    const grpc = grpcRequest(route, fields);
+    return gatewayPath === undefined ? [grpc] : [grpc, gatewayRequest(route, fields)];
   });
+}
+
+/** Returns a call of a method over gRPC. */
+export function grpcRequest(route: RouteDescription, fields: object): GeneratedRequest {
+  const headers = { "content-type": "application/grpc" };
+  const body = framed([encodeMessage(etcdMethodOf(route)[0], fields)]);
+  return { port: "grpc", method: "POST", target: route.path, headers, body };
+}
+
+/** Returns a call of a method through the JSON gateway. */
+export function gatewayRequest(route: RouteDescription, fields: object): GeneratedRequest {
+  const [name, path] = etcdMethodOf(route);
+  const body = new TextEncoder().encode(messageJson(name, fields));
+  return { port: "gateway", method: "POST", target: `/v3/${path}`, headers: {}, body };
 }
 
 /** Returns the requests of a call for each database. */

@@ -100,7 +100,7 @@ export class SimMember {
       /** Distance of its clock from the true time at its start. */
       readonly clockAheadMs?: number;
       /** A clock that can pause the node. */
-      readonly clock?: MemberClock;
+      readonly clock?: SimClock | MemberClock;
       readonly diskLatencyMs?: number;
       /** Gives the disk `removeAsync`, which waits for this before it deletes from the trash. */
       readonly removing?: Promise<void>;
@@ -133,7 +133,7 @@ export class SimMember {
     const { address = name, advertised = address, ...way } = others;
     if (clockAheadMs !== undefined) clock.jump(clockAheadMs);
     const transport = hub.transport(address, protocolVersion);
-    if (given.clock !== undefined) transport.whenRunning = given.clock.whenRunning;
+    if ("whenRunning" in clock) transport.whenRunning = clock.whenRunning;
     const disk: SimDisk = new SimDisk(image, {
       clock,
       latencyMs: () => diskLatencyMs,
