@@ -45,6 +45,8 @@ export const backupRaces: readonly RaceScenario[] = [
     when: "the next leader replays the same writes, and later ones",
     run: (race) =>
       withPair({ west: { nodeCount: 3 } }, async ({ sites: { clock }, sites, east, west }) => {
+        // Once the leaders have gathered, a transfer moves the replay too.
+        await clock.sleep(8_000);
         await race.lose({
           pass: (durationMs) => clock.sleep(durationMs),
           start: () => put(east, "2"),

@@ -31,6 +31,8 @@ export const linkRaces: readonly RaceScenario[] = [
     run: (race) =>
       withLink(async (stage) => {
         const [east, west] = stage.sites;
+        // Once the leaders have gathered, a transfer moves the work of links too.
+        await pause(stage, 8_000);
         await race.lose({
           pass: (durationMs) => pause(stage, durationMs),
           start: () => commit(east, { kind: "put", key, value: valueOf("old") }),
