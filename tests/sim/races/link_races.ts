@@ -8,7 +8,7 @@ import type { Command } from "../../../server/node/mod.ts";
 import { textOf, valueOf } from "../links/clients.ts";
 import { whyNotAgreed } from "../links/judge.ts";
 import { addLink, askPolicies, settle } from "../links/operator.ts";
-import { prefixes } from "../links/plan.ts";
+import { prefixes, wide } from "../links/plan.ts";
 import { onStage } from "../links/simulate_links.ts";
 import type { Site } from "../links/site.ts";
 import type { Stage } from "../links/stage.ts";
@@ -21,6 +21,8 @@ const plan = {
   sites: [{ name: "east", nodeCount: 1, ...common }, { name: "west", nodeCount: 3, ...common }],
   links: [link],
   upsets: [],
+  // With a short log, the other cluster could reach the window first, in a copy.
+  ...wide,
 };
 const key = `${prefixes[0]}k`;
 
