@@ -80,7 +80,15 @@ export interface Connection extends Delivery {
 }
 
 /** Reads data that the request was authorized to read, and calls `warn` with what it finds. */
-export type Adviser = (deadlineMs: number) => Promise<void>;
+export type Adviser = (budget: AdviceBudget) => Promise<void>;
+
+/** What an adviser may use. It starts no read once no bytes are left. */
+export interface AdviceBudget {
+  readonly deadlineMs: number;
+  leftBytes(): number;
+  /** Counts data that was examined. */
+  spend(sizeBytes: number): void;
+}
 
 const requestIdPattern = /^[\x21-\x7e]{1,128}$/;
 /** W3C Trace Context. Later versions may append fields. */
@@ -113,6 +121,8 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   readonly ambiguousParameter: string | undefined;
   /** Searches for advice, which the pipeline runs after the handler. Set by `adviseLater`. */
   advisers: Adviser[] | undefined;
+  /** The data that was examined for warnings. */
+  adviceBytes = 0;
   /** Set by `warn`. */
   warnings: Warnings | undefined;
   /** Time of arrival, on the monotonic clock. */

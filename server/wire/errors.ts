@@ -347,6 +347,9 @@ export interface ProblemBody {
   readonly [detail: string]: unknown;
 }
 
+/** A message that quotes much of the request keeps this much of its start, and of its end. */
+const detailPartLength = 4_096;
+
 /** Returns the body of a problem. */
 export function problemBody(
   code: ProblemCode,
@@ -354,6 +357,10 @@ export function problemBody(
   details?: ProblemDetails,
 ): ProblemBody {
   const { title, status, isRetryable = false }: ProblemKind = problemKinds[code];
+  // The end of a message has its reason, or its remedy.
+  if (detail.length > 2 * detailPartLength) {
+    detail = `${detail.slice(0, detailPartLength)}...${detail.slice(-detailPartLength)}`;
+  }
   return { type: `/docs#${code}`, title, status, detail, code, retryable: isRetryable, ...details };
 }
 

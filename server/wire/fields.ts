@@ -69,16 +69,25 @@ export type Place =
   | { readonly parameter: string }
   | { readonly header: string };
 
+/** An error quotes no more of a name, and looks for no hint in a longer text. */
+const quotedLengthMax = 256;
+
 /** Returns the error for a value that cannot be read. */
 export function unreadable(place: Place, reason: string): RequestError {
-  const [name] = Object.values(place);
-  return new RequestError("invalid_request", `Cannot read ${name}: ${reason}`, place);
+  const [[kind, given]] = Object.entries(place);
+  // An unknown field's name can be as large as the body.
+  const name = given.length > quotedLengthMax ? `${given.slice(0, quotedLengthMax)}...` : given;
+  return new RequestError("invalid_request", `Cannot read ${name}: ${reason}`, {
+    ...place,
+    [kind]: name,
+  });
 }
 
 /** Returns the error for a value that breaks the rule of its field. */
 export function ruleBroken(place: Place, field: Field, given?: unknown): RequestError {
   const isScalar = typeof given === "string" || typeof given === "number";
-  const rule = field.rule + (isScalar ? field.hintOf?.(String(given)) ?? "" : "");
+  const hasHint = isScalar && String(given).length <= quotedLengthMax;
+  const rule = field.rule + (hasHint ? field.hintOf?.(String(given)) ?? "" : "");
   const limit = field.otherLimitOf?.(given) ?? field.limit;
   const [name] = Object.values(place);
   const details = limit === undefined ? place : { ...place, limit };
@@ -163,6 +172,7 @@ export function readQuery<Shape extends Fields>(
 
 /** Suggests the name that differs only in case, separators or brackets, as `job_id` does from `jobId`. */
 function spellingHint(shape: Fields, given: string): string {
+  if (given.length > quotedLengthMax) return "";
   const lettersOf = (name: string): string => name.replaceAll(/[-_ ]|\[\d*\]$/g, "").toLowerCase();
   const letters = lettersOf(given);
   const meant = Object.keys(shape).find((name) => lettersOf(name) === letters);

@@ -24,6 +24,8 @@ export type WarningCode = typeof warningCodes[number];
 /** Together with the other headers, they must fit the 4 kB that nginx allows by default. */
 export const warningCountMax = 4;
 export const warningLengthMax = 400;
+/** The data that one request may examine for its warnings. */
+export const adviceBytesMax = 8 * 1_048_576;
 const quotedLengthMax = 60;
 const unsafe = /[^\x20-\x7e]|,(?= [a-z_]+: )/g;
 

@@ -8,7 +8,13 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import type { Query, QueryOptions, QueryResult } from "../../node/mod.ts";
 import type { QueryRequest } from "./query_plans.ts";
 
-/** Looks for one entry in the range of a query, at its version. */
+/** The least that an examined entry costs. */
+const entryBytes = 128;
+/** A probe checks its budget after so many bytes. */
+const roundBytes = 1_048_576;
+const budgetSpent = "The budget for advice is spent";
+
+/** Looks for one entry in the range of a query, at its version. Rejects once the budget is spent. */
 export type Probe = (
   query: Query,
   options: Pick<QueryOptions, "index" | "examinedCountMax">,
@@ -20,11 +26,18 @@ export function adviseByProbes(
   { range, at, freshness, isReverse: reverse }: QueryRequest & { readonly at: number },
   advise: (probe: Probe) => Promise<void>,
 ): void {
-  exchange.adviseLater((deadlineMs) => {
+  exchange.adviseLater(({ deadlineMs, leftBytes, spend }) => {
     const memory = exchange.resources.queryMemory();
-    return advise((query, options) =>
-      readsOf(exchange).query(range, {
-        ...options,
+    return advise(async (query, options) => {
+      const examinedBytesMax = leftBytes();
+      if (examinedBytesMax <= 0) throw new RangeError(budgetSpent);
+      const found = await readsOf(exchange).query(range, {
+        index: options.index,
+        examinedCountMax: Math.min(
+          options.examinedCountMax,
+          Math.ceil(examinedBytesMax / entryBytes),
+        ),
+        examinedBytesMax,
         query,
         at,
         freshness,
@@ -32,9 +45,15 @@ export function adviseByProbes(
         reverse,
         limit: 1,
         keysOnly: true,
-        sizeBytesMax: exchange.resources.pageSizeBytesMax,
+        sizeBytesMax: Math.min(roundBytes, exchange.resources.pageSizeBytesMax),
         onStep: memory.need,
-      })
-    ).finally(() => memory.end());
+      });
+      spend(Math.max(found.examinedBytes ?? 0, entryBytes * found.examinedCount));
+      // A search that the budget has ended proves nothing.
+      const isCut = found.stoppedBy !== undefined &&
+        found.examinedCount <= options.examinedCountMax;
+      if (isCut && found.matchedCount === 0) throw new RangeError(budgetSpent);
+      return found;
+    }).finally(() => memory.end());
   });
 }

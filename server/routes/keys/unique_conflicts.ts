@@ -19,6 +19,8 @@ import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 
 /** Further unique values of a request are not looked up. */
 const claimCountMax = 10_000;
+/** Further holders are not read, and so not reported. */
+const holderBytesMax = 16 * 1_048_576;
 
 const writeFields = {
   keyBase64: required(encodedBytes),
@@ -70,6 +72,7 @@ export const uniqueConflictsRoute = route({
     const wanted: { readonly name: string; readonly key: string }[] = [];
     for (const { keyBase64, valueBase64: bytes, contentType } of writes) {
       const key = checkKey(keyBase64);
+      if (wanted.length === claimCountMax) continue;
       for (const name of (await claimsOf(key, { bytes, contentType })).keys()) {
         if (wanted.length < claimCountMax) wanted.push({ name, key });
       }
@@ -85,8 +88,11 @@ export const uniqueConflictsRoute = route({
     );
 
     const conflicts: { keyBase64: string; holderBase64: string }[] = [];
+    let holderBytes = 0;
     for (const [holder, group] of Map.groupBy(suspects, ({ holder }) => holder)) {
+      if (holderBytes > holderBytesMax) break;
       const { value } = await database.get(holder, { deadlineMs });
+      holderBytes += value?.bytes.length ?? 0;
       const held = value && await claimsOf(holder, value);
       const keys = new Set(group.filter(({ name }) => held?.has(name)).map(({ key }) => key));
       for (const key of keys) conflicts.push({ keyBase64: btoa(key), holderBase64: btoa(holder) });

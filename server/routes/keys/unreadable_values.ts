@@ -4,7 +4,7 @@
  * @module
  */
 import { runSteps } from "../../../storage/env/mod.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { AdviceBudget, Exchange } from "../../middleware/exchange.ts";
 import {
   type Check,
   checkedDocument,
@@ -31,11 +31,12 @@ export function explainUnreadable(
     const failed = (error.details?.failedChecks as readonly number[])
       .flatMap((at) => checks[at] ?? []).filter(readsValue).slice(0, explainedCountMax);
     if (failed.length === 0) return rethrow(error);
-    exchange.adviseLater(async (deadlineMs) => {
-      const values = await Promise.all(
-        failed.map((check) => unreadableValueOf(exchange, check, deadlineMs)),
-      );
-      for (const [at, value] of values.entries()) if (value) warn(exchange, failed[at].key, value);
+    exchange.adviseLater(async (budget) => {
+      for (const check of failed) {
+        if (budget.leftBytes() <= 0) return;
+        const value = await unreadableValueOf(exchange, check, budget);
+        if (value !== undefined) warn(exchange, check.key, value);
+      }
     });
     return rethrow(error);
   };
@@ -49,11 +50,14 @@ function readsValue(check: Check): check is ValueCheck {
 async function unreadableValueOf(
   exchange: Exchange,
   { key, where }: ValueCheck,
-  deadlineMs: number,
+  { deadlineMs, leftBytes, spend }: AdviceBudget,
 ): Promise<StoredValue | undefined> {
   const { database, clock } = exchange.context;
   const { value } = await database.get(key, { deadlineMs });
   if (value === undefined) return undefined;
+  const fits = value.bytes.length <= leftBytes();
+  spend(value.bytes.length);
+  if (!fits) return undefined;
   const document = await runSteps(checkedDocument(where, value), clock);
   return document === undefined ? value : undefined;
 }

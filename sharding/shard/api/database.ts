@@ -306,6 +306,8 @@ export interface QueryOptions extends ScanOptions, Pick<PlanWishes, "index" | "i
   readonly within?: readonly KeyRange[];
   /** The query stops once it has examined more entries. */
   readonly examinedCountMax: number;
+  /** It also stops after the round in which it has examined more bytes. */
+  readonly examinedBytesMax?: number;
   /** Set if a count that `examinedCountMax` stops is used as a sample of the first keys. */
   readonly isSample?: boolean;
   /** Hears of the memory that the query needs now. It may throw to end the query. */

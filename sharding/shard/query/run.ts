@@ -82,6 +82,9 @@ export async function runQuery(
   const hasTooManyGroups = () => groups.size > groupCountMax || groupsSizeBytes > sizeBytesMax;
   // A tie scan may be in vain, so it has an allowance of its own, and never causes a refusal.
   const chargedCount = () => examinedCount - Math.min(tieScannedCount, examinedCountMax);
+  const isOverLimit = () =>
+    chargedCount() > examinedCountMax ||
+    (examinedBytes > (options.examinedBytesMax ?? Infinity) && open.size > 0);
   const take = (result: StepResult, mayRepeat: boolean) => {
     const known = mayRepeat ? new Set(ranking.kept.map(({ key }) => key)) : undefined;
     const found = known ? result.found.filter(({ key }) => !known.has(key)) : result.found;
@@ -119,7 +122,7 @@ export async function runQuery(
   const { index, isExplained } = options;
   const wishes = { index, isExplained, examinedCountMax: examinedCountMax / all.length };
   for (let roundCount = 0; open.size > 0; roundCount++) {
-    if (chargedCount() > examinedCountMax || hasTooManyGroups() || totals?.failure) break;
+    if (isOverLimit() || hasTooManyGroups() || totals?.failure) break;
     if (roundCount > 0) await clock.yield();
     // One more than a page tells that there is another one.
     const share = all.length === 1
@@ -186,7 +189,7 @@ export async function runQuery(
   const hasOrderedWalk = isByKey || all.some(([{ frontier }]) => frontier !== undefined);
   const isFull = limit > 0 && hasOrderedWalk && hasMore &&
     (open.size === 0 || entries.length === limit);
-  const isStopped = chargedCount() > examinedCountMax && !isFull;
+  const isStopped = isOverLimit() && !isFull;
   return {
     entries,
     hasMore,
