@@ -83,6 +83,20 @@ export const uniqueBugs: readonly PlantedBug[] = [
     tests: inClusters,
   },
   {
+    name: "unique: a step of a build takes one claim for two keys",
+    file: claims,
+    find: "owners.has(name) || ",
+    replace: "",
+    tests: inShard,
+  },
+  {
+    name: "unique: a step of a build uses the claims of an earlier value",
+    file: "sharding/shard/indexes/built_values.ts",
+    find: "known && isEqual(known.envelope, envelope)",
+    replace: "known && isEqual(envelope, envelope)",
+    tests: inShard,
+  },
+  {
     name: "unique: a build ends before all shards are through",
     file: "sharding/shard/maintenance/builder.ts",
     find: "joined === undefined || !isAtEnd(joined)",

@@ -3,22 +3,25 @@
  *
  * ```
  * varint version of the index | varint most keys | varint most bytes
- * | position, start and end: varint length, tree key each
+ * | position, start and end: varint length, tree key each | from protocol 20: [u8 1 if it takes claims]
  * ```
  *
  * It reads the keys when it is applied. So it sees what the writes before it have left, and the writes behind it
  * find its entries. It stops before a locked key: that may still be written below the version of this step, and
  * then the entry of the old value would stay.
  *
- * The keys of a unique index have taken their claims before their step. That index stays at the end of its prefix
+ * The keys of a unique index have taken their claims before their step. In a shard without others the step may take
+ * them itself, and then stops before a key with a claim that is not free. That index stays at the end of its prefix
  * until a declaration makes it whole in all shards at once.
  *
  * @module
  */
-import { coverageMark } from "../../../storage/env/mod.ts";
+import { coverageMark, UnknownFormatError } from "../../../storage/env/mod.ts";
 import { endOfPrefix } from "../../../storage/mod.ts";
 import { indexOfVersion, isBeingBuilt } from "../model/declarations.ts";
 import { noKeys, skippedPerStep } from "./footprint.ts";
+import { addFreeClaims, readForBuild } from "../indexes/claims.ts";
+import type { Claimant } from "../model/claim_plan.ts";
 import { indexValue, withIndex } from "../indexes/maintenance.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import type { CommandKind } from "./kind.ts";
@@ -36,15 +39,21 @@ export interface Build {
   readonly end: string;
   readonly keyCountMax: number;
   readonly sizeBytesMax: number;
+  /** Requires `claimingStepVersion`. */
+  readonly takesClaims?: true;
 }
+
+/** The first protocol in which a step may take claims. */
+export const claimingStepVersion = 20;
 
 export const build: CommandKind<Build> = {
   code: 15,
   policy: policies.indexBuild,
 
-  encode(out, { indexVersion, keyCountMax, sizeBytesMax, position, start, end }) {
+  encode(out, { indexVersion, keyCountMax, sizeBytesMax, position, start, end, takesClaims }) {
     for (const number of [indexVersion, keyCountMax, sizeBytesMax]) out.varint(number);
     for (const treeKey of [position, start, end]) out.latin1Prefixed(treeKey);
+    if (takesClaims) out.u8(1);
   },
 
   decode(reader) {
@@ -56,8 +65,12 @@ export const build: CommandKind<Build> = {
       start: reader.latin1Prefixed(),
       end: reader.latin1Prefixed(),
     };
+    const takesClaims = reader.remaining > 0;
+    if (takesClaims && reader.u8() !== 1) {
+      throw new UnknownFormatError("A step of a build has flags that require a newer release");
+    }
     reader.expectEnd();
-    return { kind: "build", ...step };
+    return { kind: "build", ...step, ...takesClaims && { takesClaims } };
   },
 
   footprint: () => ({ reads: noKeys, writes: noKeys }),
@@ -72,6 +85,7 @@ export const build: CommandKind<Build> = {
     let { arrayFields } = index;
     let position = step.end;
     let sizeBytes = 0;
+    const owners = new Map<string, Claimant>();
     const range = { start: step.start, end: step.end, version };
     const cursor = store.cursor({ ...range, pauseAfterCount: skippedPerStep });
     try {
@@ -86,12 +100,21 @@ export const build: CommandKind<Build> = {
         }
         const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
         sizeBytes += envelope.length;
+        if (step.takesClaims) {
+          const value = yield* readForBuild(index, key, envelope);
+          if (commit.isShared || !addFreeClaims(owners, value, commit)) {
+            coverageMark("race lost: index build step");
+            position = cursor.key;
+            break;
+          }
+        }
         arrayFields |= indexValue(store, index, { key, envelope, version });
         yield;
       }
     } finally {
       cursor.close();
     }
+    yield* commit.claim(owners, version);
     const progress = position < endOfPrefix(index.prefix) || index.isUnique
       ? { position }
       : { position: "", wholeVersion: version };

@@ -30,19 +30,22 @@ import { createHash } from "node:crypto";
 import {
   coverageMark,
   finishSteps,
+  isSteps,
   latin1Decode,
+  latin1Prepend,
   mapInSteps,
   StepMeter,
   type Steps,
 } from "../../../storage/env/mod.ts";
 import { type Catalog, claimSpace, type DeclaredIndex } from "../../../storage/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
-import { endOfBuild, isBuiltFor } from "../model/declarations.ts";
+import { endOfBuild, isAtEnd, isBeingBuilt, isBuiltFor } from "../model/declarations.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
 import type { Document } from "../documents/fields.ts";
 import type { ReadStore, StoreValue } from "../model/replica_store.ts";
 import { type Claimant, claimantOf, type ClaimNote, keyOfClaimant } from "../model/claim_plan.ts";
 import { documentIn, fieldsOf } from "./entries.ts";
+import { type BuiltValue, builtValueOf, keepBuiltValue } from "./built_values.ts";
 import {
   combinationCountMax,
   findCombination,
@@ -75,13 +78,15 @@ const nothingHeld: Held = new Map();
 /** Most claims of one command of a build. A single key may have many more. */
 export const stepClaimCountMax = 1_024;
 
-/** The last value with more than that in each store. All commands of its build ask for its claims. */
+/** The last value with more than that in each store. Many commands of a sweep may ask for its claims. */
 const lastLarge = new WeakMap<ClaimState["store"], {
   readonly indexes: readonly DeclaredIndex[];
   readonly key: string;
   readonly envelope: Uint8Array;
   readonly claims: Claims;
 }>();
+
+const oversizedNames = new WeakMap<DeclaredIndex, string>();
 
 /** Tells whether a key takes claims in an index. */
 function isClaiming(index: DeclaredIndex, key: string): boolean {
@@ -118,6 +123,44 @@ export function claimsInSteps(
   document: Document | undefined,
 ): Steps<Claims> {
   return named(heldIn(indexes, key, document));
+}
+
+/** Returns the claims of a stored value in an index that is being built. Only the first call of a step computes them. */
+export function* readForBuild(
+  index: DeclaredIndex,
+  key: string,
+  envelope: Uint8Array,
+): Steps<BuiltValue> {
+  const known = builtValueOf(index, key, envelope);
+  if (known !== undefined) return known;
+  const document = documentIn(envelope);
+  const meter = new StepMeter();
+  const names = new Set<string>();
+  for (const text of yield* uniqueTexts(index, key, document)) {
+    names.add(nameOf(text));
+    if (meter.isDue()) yield;
+  }
+  return keepBuiltValue(index, { key, envelope, document, names });
+}
+
+/**
+ * Adds the claims of a value to those that a step of a build takes. Returns false, and adds none, if one belongs to
+ * another key or they are too many: only the command `claim` judges that.
+ */
+export function addFreeClaims(
+  owners: Map<string, Claimant>,
+  { index, key, names }: BuiltValue,
+  { store, version }: Omit<ClaimState, "catalog">,
+): boolean {
+  if (owners.size + names.size > stepClaimCountMax) return false;
+  for (const name of names) {
+    const found = store.get(claimTreeKey(name), version);
+    const isTaken = owners.has(name) || (found !== undefined && ownerIn(found) !== key);
+    if (isTaken || isOversized(index, name)) return false;
+  }
+  const claimant = claimantOf(key);
+  for (const name of names) owners.set(name, claimant);
+  return true;
 }
 
 function* heldOf(
@@ -159,6 +202,11 @@ export function isClaimName(key: string): boolean {
   return /^\xff[\w-]{22}$/.test(key);
 }
 
+/** Returns the tree key of a claim, as a flat string: the memtable compares it often. */
+export function claimTreeKey(name: string): string {
+  return latin1Prepend(claimSpace, name, 0);
+}
+
 function nameOf(text: string): string {
   return `\xff${createHash("sha256").update(text).digest("base64url").slice(0, 22)}`;
 }
@@ -174,6 +222,8 @@ export class ClaimJudge {
   readonly #state: ClaimState;
   readonly #meter = new StepMeter();
   readonly #after = new Map<string, Claims>();
+  /** The notes of a key follow each other, and comparing a large value for each would be slow. */
+  #lastBuilt: BuiltValue | undefined;
   /** The keys with too many combinations of values, among those that are written. */
   readonly #oversized: (readonly [DeclaredIndex, Claimant])[] = [];
   /** The claims that the writes have to take. They end after the first that is too much for a commit. */
@@ -238,14 +288,18 @@ export class ClaimJudge {
             reason: "Cannot write the name of its own claim",
           };
         }
-        const found = store.get(claimSpace + name, version);
+        const found = store.get(claimTreeKey(name), version);
         const owner = found === undefined ? "" : claimantOf(ownerIn(found));
         if (owner !== claimant) notes.push({ role, name, claimant: owner });
         owners.set(name, taker);
         continue;
       }
       if (role === "taker" && needed.has(name + claimant)) continue;
-      const index = (yield* this.#claimsAfter(keyOfClaimant(claimant, version))).get(name);
+      const found = role === "taker" ? this.#builtValueOf(claimant) : undefined;
+      const built = found && (isSteps(found) ? yield* found : found);
+      const index = built?.names.has(name)
+        ? built.index
+        : (yield* this.#claimsAfter(keyOfClaimant(claimant, version))).get(name);
       if (role === "taker" && index !== undefined && isOversized(index, name)) {
         oversized.push([index, claimant]);
       }
@@ -281,6 +335,18 @@ export class ClaimJudge {
       return { ...clashOf(index, claimants), ...values !== undefined && { values } };
     }
     return { outcome: "claimed", owners };
+  }
+
+  /** Returns the stored value of a claimant in the index that is being built, if the command writes nothing. */
+  #builtValueOf(claimant: Claimant): BuiltValue | Steps<BuiltValue> | undefined {
+    if (this.#writes.size > 0) return undefined;
+    const key = keyOfClaimant(claimant, this.#state.version);
+    if (this.#lastBuilt?.key === key) return this.#lastBuilt;
+    const index = this.#state.catalog.indexes.find((one) => isBeingBuilt(one) && !isAtEnd(one));
+    const envelope = index && isClaiming(index, key) ? this.#before(key) : undefined;
+    if (index === undefined || envelope === undefined) return undefined;
+    this.#lastBuilt = builtValueOf(index, key, envelope);
+    return this.#lastBuilt ?? readForBuild(index, key, envelope);
   }
 
   /** Returns the combination that a key holds under the name of a claim; undefined in an index of one field. */
@@ -322,7 +388,8 @@ export class ClaimJudge {
 
 /** Returns whether a claim's name stands for too many combinations. */
 export function isOversized(index: DeclaredIndex, name: string): boolean {
-  return fieldsOf(index).length > 1 && name === nameOf(oversizedText(index));
+  return fieldsOf(index).length > 1 &&
+    name === oversizedNames.getOrInsertComputed(index, () => nameOf(oversizedText(index)));
 }
 
 function clashOf(index: DeclaredIndex, claimants: readonly [Claimant, Claimant]) {

@@ -14,6 +14,7 @@ import { treeKeyOf } from "../model/key_codec.ts";
 import type { Document } from "../documents/fields.ts";
 import type { ReplicaStore } from "../model/replica_store.ts";
 import { leaseOf, valueExpiry } from "../model/value.ts";
+import { builtValueOf } from "./built_values.ts";
 import { expandedIndexes, isCollapsed } from "./collapse.ts";
 import {
   collapsedEntriesOf,
@@ -93,7 +94,8 @@ export function indexValue(
   { key, envelope, version }: KeyWrite & { readonly envelope: Uint8Array },
 ): number {
   if (isCollapsed(store, index, { key, envelope, version })) return 0;
-  const entries = entriesOf(index, key, documentIn(envelope));
+  const entries = builtValueOf(index, key, envelope)?.entries ??
+    entriesOf(index, key, documentIn(envelope));
   const value = entryValue(entries, valueExpiry(envelope, 0, envelope.length));
   for (const entry of entries.keys) {
     store.write(entry, version, EntryKind.value, value, 0, value.length);

@@ -5,7 +5,8 @@
  * The leader reads each step ahead. So it meets damage before the step is in the log, and deleted keys do not
  * hold up the log.
  *
- * For a unique index, the keys of a step take their claims first (`claims.ts`). The first shard ends that build,
+ * For a unique index, the keys of a step take their claims (`claims.ts`): with the step if all are free and in this
+ * shard, else before it. The first shard ends that build,
  * once it sees all shards at the end of the prefix. A new one fails at a text object, which it could not constrain.
  *
  * @module
@@ -13,18 +14,20 @@
 import {
   type Clock,
   errorText,
+  finishSteps,
   type JobState,
   type Logger,
   raceWindow,
 } from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, endOfPrefix, ReadTask } from "../../../storage/mod.ts";
 import { encodeCommand } from "../commands/command.ts";
-import type { Build } from "../commands/build.ts";
+import { type Build, claimingStepVersion } from "../commands/build.ts";
 import type { Database } from "../api/database.ts";
 import {
   type Declaration,
   endOfBuild,
   indexOfVersion,
+  isAtEnd,
   isBeingBuilt,
 } from "../model/declarations.ts";
 import { noKeys } from "../commands/footprint.ts";
@@ -33,8 +36,9 @@ import type { Leader } from "../replica/leader.ts";
 import { pause, untilStopped } from "../model/pause.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 import type { Replica } from "../replica/replica.ts";
-import { claimantOf, type ClaimNote } from "../model/claim_plan.ts";
-import { claimsOf, stepClaimCountMax } from "../indexes/claims.ts";
+import { type Claimant, claimantOf, type ClaimNote } from "../model/claim_plan.ts";
+import type { BuiltValue } from "../indexes/built_values.ts";
+import { addFreeClaims, readForBuild, stepClaimCountMax } from "../indexes/claims.ts";
 import { probeIndexed } from "../indexes/collapse.ts";
 import { hasNamedField, isTextObject } from "../indexes/text_objects.ts";
 import { isFirstBuild } from "../model/catalog_journal.ts";
@@ -53,12 +57,15 @@ export interface IndexBuilderConfig {
     | "versionLimit"
     | "counts"
     | "isFollowing"
+    | "isShared"
     | "lifecycle"
   >;
   readonly leader: Pick<Leader, "proposeWhenUnlocked">;
   readonly gate: Pick<ReadGate, "counts">;
   /** All shards. Only for the first shard. */
   readonly database?: Pick<Database, "catalog" | "run">;
+  /** The version of the cluster. */
+  readonly mark?: { readonly version: number };
   /** Runs the command `claim`. */
   claim(notes: readonly ClaimNote[]): Promise<void>;
   /** Runs a declaration in all shards. */
@@ -236,6 +243,8 @@ export class IndexBuilder {
       isFirstBuild(replica.catalog, index);
     using task = new ReadTask();
     const attached: string[] = [];
+    const values: BuiltValue[] = [];
+    let claimCount = 0;
     const cursor = replica.store.cursor({
       ...{ start: position, end: limit, pauseAfterCount: passedPerLook, task },
       version: replica.lastVersion,
@@ -251,7 +260,7 @@ export class IndexBuilder {
       let end = limit;
       let sizeBytes = 0;
       for (let count = 0; count < keyCountMax && sizeBytes < stepSizeBytesMax; count++) {
-        if (!cursor.isValid || takers.length >= stepTakerCountMax) break;
+        if (!cursor.isValid || claimCount >= stepTakerCountMax) break;
         end = `${cursor.key}\0`;
         sizeBytes += cursor.valueEnd - cursor.valueStart;
         if (leaseOf(cursor.source, cursor.valueStart, cursor.valueEnd) !== undefined) {
@@ -261,9 +270,9 @@ export class IndexBuilder {
           const key = userKeyOf(cursor.key);
           const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
           if (refusesText && isTextObject(key, envelope)) return { kind: "text_object", key };
-          for (const name of claimsOf([index], key, envelope).keys()) {
-            takers.push({ role: "taker", name, claimant: claimantOf(key) });
-          }
+          const value = finishSteps(readForBuild(index, key, envelope));
+          values.push(value);
+          claimCount += value.names.size;
         }
         cursor.next();
         while (task.isWaiting) {
@@ -280,13 +289,39 @@ export class IndexBuilder {
         if (this.#stop.signal.aborted) return undefined;
       }
       const bounds = { keyCountMax, sizeBytesMax: stepSizeBytesMax };
-      return { kind: "build", indexVersion: version, position, start, end, ...bounds };
+      const step = {
+        kind: "build",
+        indexVersion: version,
+        position,
+        start,
+        end,
+        ...bounds,
+      } as const;
+      if (index.isUnique && await this.#areFree(values, task)) {
+        return { ...step, takesClaims: true };
+      }
+      for (const { key, names } of values) {
+        const claimant = claimantOf(key);
+        for (const name of names) takers.push({ role: "taker", name, claimant });
+      }
+      return step;
     } finally {
       cursor.close();
     }
   }
-}
 
-function isAtEnd({ prefix, position }: DeclaredIndex): boolean {
-  return position >= endOfPrefix(prefix);
+  /** Tells whether a step can take the claims of some values itself. @throws {StorageError} */
+  async #areFree(values: readonly BuiltValue[], task: ReadTask): Promise<boolean> {
+    const { replica, mark } = this.#config;
+    if (replica.isShared || (mark?.version ?? 0) < claimingStepVersion) return false;
+    const owners = new Map<string, Claimant>();
+    for (const value of values) {
+      const isFree = task.lookup(() =>
+        addFreeClaims(owners, value, { store: replica.store, version: replica.lastVersion })
+      );
+      if (!(isFree instanceof Promise ? await isFree : isFree)) return false;
+      if (this.#stop.signal.aborted) return false;
+    }
+    return true;
+  }
 }

@@ -40,6 +40,7 @@ import {
   decodePartitionUnit,
   type Drop,
   emptyCatalog,
+  endOfPrefix,
   exactIndexFlag,
   type IndexDefinition,
   indexFlagsOf,
@@ -310,6 +311,11 @@ export function isDropDue(
 /** Tells whether an index is neither whole nor has failed. */
 export function isBeingBuilt({ wholeVersion, clash }: DeclaredIndex): boolean {
   return wholeVersion === 0 && clash === undefined;
+}
+
+/** Tells whether the build of an index has passed all keys of this shard. */
+export function isAtEnd({ prefix, position }: DeclaredIndex): boolean {
+  return position >= endOfPrefix(prefix);
 }
 
 /** Tells whether an index has the entries of all keys at a version. */

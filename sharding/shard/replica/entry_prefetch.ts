@@ -10,6 +10,7 @@ import type { EntryPrefetch } from "../../../consensus/mod.ts";
 import {
   ByteReader,
   type Clock,
+  finishSteps,
   MalformedBytesError,
   StepMeter,
 } from "../../../storage/env/mod.ts";
@@ -33,7 +34,7 @@ import {
 import { treeKeysOfImport } from "../commands/import.ts";
 import type { Locks } from "../commands/locks.ts";
 import { recordKeysOf } from "../commands/round.ts";
-import { mayClaim } from "../indexes/claims.ts";
+import { addFreeClaims, mayClaim, readForBuild } from "../indexes/claims.ts";
 import { probeIndexed } from "../indexes/collapse.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import { Foresight, type TriedReplica } from "./foresight.ts";
@@ -43,6 +44,7 @@ export interface PrefetchedReplica extends TriedReplica {
   readonly locks: Locks;
   readonly appliedIndex: number;
   readonly durableIndex: number;
+  readonly isLeading?: boolean;
 }
 
 /**
@@ -167,11 +169,18 @@ export class ReplicaPrefetch implements EntryPrefetch {
         const { store, catalog, newestVersion: version } = replica;
         const range = { start: command.start, end: command.end, version, task };
         const built = catalog.indexes.filter((index) => index.version === command.indexVersion);
+        // A leader's builder has just read them.
+        const loadsClaims = command.takesClaims === true && replica.isLeading !== true;
         for (const treeKey of yield* task.scan(liveTreeKeys(store, range, command))) {
           const key = userKeyOf(treeKey);
-          yield* task.enqueue(() =>
-            probeIndexed(store, built, { key, version: replica.newestVersion })
-          );
+          yield* task.enqueue(() => {
+            const { newestVersion: version } = replica;
+            probeIndexed(store, built, { key, version });
+            const envelope = loadsClaims ? store.get(treeKey, version)?.bytes : undefined;
+            if (envelope === undefined || built.length === 0) return;
+            const value = finishSteps(readForBuild(built[0], key, envelope));
+            addFreeClaims(new Map(), value, { store, version });
+          });
         }
         break;
       }

@@ -7,6 +7,8 @@ import { deepEqual, equal } from "node:assert/strict";
 import { checkedEntryCount } from "../cluster/leases/lease_cluster.ts";
 import type { Race, RaceScenario } from "./race.ts";
 import { RaceCluster } from "./race_cluster.ts";
+import { stepClaimCountMax } from "../../../sharding/shard/indexes/claims.ts";
+import { numbersTo } from "../../support/share.ts";
 
 const name = { prefix: "u/", fields: "id" } as const;
 const unique = { action: "create_index", ...name, isUnique: true } as const;
@@ -27,19 +29,41 @@ export const catalogRaces: readonly RaceScenario[] = [
     });
     equal(await checkedEntryCount(cluster), 2);
   }),
-  ...inEachLayout("index build claim", "a value moves to another key", async (race, cluster) => {
-    await cluster.ok("PUT kv/u/1", { id: 1 });
-    await race.lose({
-      pass: cluster.pass,
-      start: () => cluster.declare(unique),
-      async interfere() {
-        await cluster.ok("DELETE kv/u/1");
-        await cluster.ok("PUT kv/u/2", { id: 1 });
-      },
-    });
-    equal((await cluster.ok("GET admin/indexes")).indexes[0].state, "ready");
-    await expectUnique(cluster);
-  }),
+  {
+    race: "index build step",
+    when: "another key takes a claim that was free",
+    async run(race) {
+      using cluster = await RaceCluster.open({ roles: ["data", "data"], shardCount: 1 });
+      await cluster.ok("PUT kv/u/1", { id: 1 });
+      await race.lose({
+        pass: cluster.pass,
+        start: () => cluster.declare(unique),
+        interfere: () => cluster.ok("PUT kv/u/2", { id: 1 }),
+      });
+      await cluster.pass(2_000);
+      equal((await cluster.ok("GET admin/indexes")).indexes[0].state, "failed");
+    },
+  },
+  ...inEachLayout(
+    "index build claim",
+    "a value moves to another key",
+    async (race, cluster, shardCount) => {
+      // In one shard, a step takes fewer claims itself.
+      await cluster.ok("PUT kv/u/1", {
+        id: shardCount === 1 ? numbersTo(stepClaimCountMax + 1) : 1,
+      });
+      await race.lose({
+        pass: cluster.pass,
+        start: () => cluster.declare(unique),
+        async interfere() {
+          await cluster.ok("DELETE kv/u/1");
+          await cluster.ok("PUT kv/u/2", { id: 1 });
+        },
+      });
+      equal((await cluster.ok("GET admin/indexes")).indexes[0].state, "ready");
+      await expectUnique(cluster);
+    },
+  ),
   ...inEachLayout("index build end", "the index is replaced", async (race, cluster) => {
     await cluster.ok("PUT kv/u/1", { id: 1 });
     await race.lose({
@@ -88,14 +112,14 @@ export const catalogRaces: readonly RaceScenario[] = [
 function inEachLayout(
   race: string,
   when: string,
-  run: (race: Race, cluster: RaceCluster) => Promise<void>,
+  run: (race: Race, cluster: RaceCluster, shardCount: number) => Promise<void>,
 ): RaceScenario[] {
   return [1, 3].map((shardCount) => ({
     race,
     when: `${when}, with ${shardCount === 1 ? "one shard" : "several shards"}`,
     async run(race) {
       using cluster = await RaceCluster.open({ roles: ["data", "data"], shardCount });
-      await run(race, cluster);
+      await run(race, cluster, shardCount);
     },
   }));
 }

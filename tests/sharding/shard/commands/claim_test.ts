@@ -7,10 +7,10 @@ import {
   partFootprint,
 } from "../../../../sharding/shard/commands/part.ts";
 import { probe } from "../../../../sharding/shard/commands/footprint.ts";
-import { claimsIn } from "../../../../sharding/shard/indexes/claims.ts";
+import { claimsIn, readForBuild } from "../../../../sharding/shard/indexes/claims.ts";
 import { entryShareOf } from "../../../../sharding/shard/commands/load.ts";
 import { catalogOf } from "../../../../sharding/shard/model/catalog_journal.ts";
-import { ByteReader } from "../../../../storage/env/mod.ts";
+import { ByteReader, finishSteps } from "../../../../storage/env/mod.ts";
 import { claimSpace, emptyCatalog, mergeCatalogChanges } from "../../../../storage/mod.ts";
 import { numbersTo } from "../../../support/share.ts";
 import { createIndex, identity } from "../../../support/sharding/entry_building.ts";
@@ -143,4 +143,31 @@ Deno.test("A part takes room in an entry of the log by its checks", () => {
   const shareOf = ({ bytes }: typeof emptyPart) =>
     entryShareOf(emptyCatalog, partFootprint(decodePart(new ByteReader(bytes))));
   deepEqual([shareOf(emptyPart), shareOf(claimingPart(emptyPart, takers(2_048, "k")))], [0, 0.5]);
+});
+
+Deno.test("A step of a build takes free claims, and stops before a duplicate", () => {
+  const shard = new UniqueShard();
+  for (const [name, value] of Object.entries({ a: 1, b: [2, 3], c: [4, 2], d: 5 })) {
+    shard.run(putUser(name, value));
+  }
+  shard.run(createUnique);
+  shard.run(putUser("a", 1));
+  // The duplicate is in the same step, and then in an earlier one.
+  for (const _ of [1, 2]) {
+    shard.step({ ...shard.nextStep(9), takesClaims: true });
+    deepEqual([shard.owners, shard.declared.position], [["u/a", "u/b", "u/b"], "ku/c"]);
+  }
+});
+
+Deno.test("A step of a build does not use what it has read of a value that has changed", () => {
+  const shard = new UniqueShard();
+  shard.run(putUser("a", 1));
+  shard.run(createUnique);
+  const { store, lastVersion } = shard.replica;
+  const envelope = store.get("ku/a", lastVersion)?.bytes ?? new Uint8Array();
+  finishSteps(readForBuild(shard.declared, "u/a", envelope));
+  shard.run(putUser("a", 2));
+  shard.step({ ...shard.nextStep(9), takesClaims: true });
+  deepEqual(shard.owners, ["u/a"]);
+  shard.checkEntries();
 });

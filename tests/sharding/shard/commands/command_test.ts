@@ -346,6 +346,14 @@ const golden: readonly Golden[] = [
     hex: "010f090102016b026b61016c",
   },
   {
+    name: "a step of a build that takes claims",
+    command: {
+      ...{ kind: "build", indexVersion: 9, keyCountMax: 1, sizeBytesMax: 2 },
+      ...{ position: "k", start: "ka", end: "l", takesClaims: true },
+    },
+    hex: "010f090102016b026b61016c01",
+  },
+  {
     name: "a claim",
     command: { kind: "claim", notes: [{ role: "taker", name: "n", claimant: "ka" }] },
     hex: "01800100016e026b6100",
