@@ -9,7 +9,7 @@ export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
 export { failurePointText } from "../../sharding/placement/failure_points.ts";
 export { ShardError } from "../../sharding/shard/model/errors.ts";
 export { prefixRange } from "../../sharding/shard/model/key_codec.ts";
-export { leaseIdOfEtcd } from "../../sharding/shard/model/lease.ts";
+export { leaseIdOfEtcd, leaseLimits, sizeKibOf } from "../../sharding/shard/model/lease.ts";
 export {
   ArchiveError,
   archiveKeyIdOf,

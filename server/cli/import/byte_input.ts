@@ -8,6 +8,7 @@ import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { InputError } from "./input_error.ts";
+import type { PipeCopies } from "./pipe_copies.ts";
 
 export interface ByteInput {
   /** The first bytes of `chunks`. */
@@ -29,14 +30,22 @@ const chunkSizeBytes = 16_384;
 
 export async function openBytes(
   name: string,
-  { io, signal }: { readonly io: CliIo; readonly signal: AbortSignal },
+  { io, signal, pipes }: {
+    readonly io: CliIo;
+    readonly signal: AbortSignal;
+    readonly pipes?: PipeCopies;
+  },
 ): Promise<ByteInput> {
   const path = name === "-" ? undefined : givenPath(io, name);
   const info = path === undefined ? undefined : await Deno.stat(path);
   if (info?.isDirectory) {
     throw new InputError("import_failed", `${name} is a directory, not a file`);
   }
-  const reader = (path === undefined ? io.stdin : (await Deno.open(path)).readable).getReader();
+  const isFile = await isRegularFile(name, io);
+  const open = async (): Promise<ReadableStream<Uint8Array>> =>
+    path === undefined ? io.stdin : (await Deno.open(path)).readable;
+  const reader = (await (isFile || pipes === undefined ? open() : pipes.open(name, open)))
+    .getReader();
   // Cancelling fails only if reading has failed, which is reported there.
   const close = () => {
     signal.removeEventListener("abort", close);
@@ -65,7 +74,7 @@ export async function openBytes(
       head: Buffer.concat(seen),
       chunks,
       path: info?.isFile && !isGzip ? path : undefined,
-      filePath: await isRegularFile(name, io) ? path : undefined,
+      filePath: isFile ? path : undefined,
       sizeBytes: info?.size ?? 0,
       readBytes: () => readBytes,
       close,

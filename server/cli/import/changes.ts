@@ -45,6 +45,7 @@ export interface ChangeContext {
   readonly shortensTtls?: boolean;
   readonly contentTypeOf: ContentTypeOf;
   note(text: string): void;
+  omit?(kind: string, text: string): void;
 }
 
 /** Returns the change for a record. */
@@ -96,6 +97,7 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
       if (context.shortensTtls !== true) {
         const reason = `invalid_request: the TTL exceeds the limit of ${durationText(ttlMsMax)}; ` +
           "to shorten it, use --ignore ttls";
+        context.omit?.("ttls", "records that need --ignore ttls");
         return { line, key: keyLabel(id), reason };
       }
       context.note(`keys whose TTL was shortened to the limit of ${durationText(ttlMsMax)}`);

@@ -74,9 +74,9 @@ export class EtcdLeases {
    * only a key shows that a lease is wanted. Does nothing if it ran a moment ago.
    */
   async review(): Promise<void> {
-    const { leases, prefix } = this.#context;
+    const { leases } = this.#context;
     if (leases === undefined || Date.now() < this.#reviewAtMs) return;
-    const listed = new Set(prefix ? [] : await this.#list());
+    const listed = new Set(await this.list());
     await this.#copy([...listed].filter((id) => !this.#offered.has(id)));
     const unlisted = [...this.#offered.keys()].filter((id) => !listed.has(id));
     for (const ids of batchesOf(unlisted, requestCountMax)) {
@@ -129,8 +129,15 @@ export class EtcdLeases {
     }
   }
 
-  async #list(): Promise<string[]> {
-    if (!this.#mayList) return [];
+  /** Returns the granted TTL of a lease, or undefined if it has ended. */
+  async ttlSecondsOf(id: string): Promise<number | undefined> {
+    const { expiresAtMs, ttlSeconds } = await this.#stateOf(id);
+    return expiresAtMs > 0 ? ttlSeconds : undefined;
+  }
+
+  /** Returns the leases that are wanted even without keys. */
+  async list(): Promise<string[]> {
+    if (!this.#mayList || this.#context.prefix) return [];
     try {
       const { leases = [] } = await this.#gateway.call<{ leases?: { ID: string }[] }>(
         "lease/leases",

@@ -18,7 +18,14 @@ import {
   isTransient,
 } from "./etcd_gateway.ts";
 import { EtcdLeases } from "./etcd_leases.ts";
-import type { ImportChunk, ImportSource, LeaseTarget, SourceContext } from "./source.ts";
+import { checkLeases } from "./lease_check.ts";
+import type {
+  ImportChunk,
+  ImportSource,
+  LeaseTarget,
+  SourceCheck,
+  SourceContext,
+} from "./source.ts";
 
 const leasePollMs = 1_000;
 const restoreCountMax = 3;
@@ -94,6 +101,15 @@ class EtcdSource implements ImportSource {
     this.total = resume === undefined
       ? this.#keyCount
       : Number((await this.#count(this.#remaining, revision)).count ?? 0);
+  }
+
+  async check(check: SourceCheck): Promise<void> {
+    if (this.#context.leases === undefined || check.ignore.includes("leases")) return;
+    await checkLeases({
+      pages: this.#gateway.pages({ ...this.#range, revision: String(this.#revision) }),
+      listedIds: await this.#leases.list(),
+      ttlSecondsOf: (etcdId) => this.#leases.ttlSecondsOf(etcdId),
+    }, check);
   }
 
   async *chunks(): AsyncGenerator<ImportChunk> {

@@ -32,7 +32,7 @@ export async function openFileList(
         onFile(name);
         await checkEncoding(name, given);
         // This refuses the options that do not apply to a later file, before an earlier one is stored.
-        if (!await isRegularFile(name, io)) continue;
+        if (given.pipes === undefined && !await isRegularFile(name, io)) continue;
         const silent = { ...context, resume: undefined, omit() {}, log() {} };
         const first = { ...given, options: { ...options, resume: undefined }, context: silent };
         await (await openFileSource(name, first)).close();

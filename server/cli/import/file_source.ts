@@ -13,6 +13,7 @@ import { soleBatchTable } from "./json_layout.ts";
 import { readJson } from "./json_records.ts";
 import { type KeyTemplate, memberNameField } from "./key_template.ts";
 import { type ImportOptions, refuseOtherOptions, tables } from "./options.ts";
+import type { PipeCopies } from "./pipe_copies.ts";
 import { Replay } from "./replay.ts";
 import type { ImportSource, SourceContext } from "./source.ts";
 import { decodeText } from "./text_input.ts";
@@ -25,6 +26,8 @@ export interface FileSourceOptions {
   readonly options: ImportOptions;
   readonly context: SourceContext;
   readonly template: KeyTemplate | undefined;
+  /** Without it, a pipe can be opened only once. */
+  readonly pipes?: PipeCopies;
   /** Whether an earlier run imported the whole file. */
   readonly isFinished?: boolean;
 }
@@ -53,11 +56,11 @@ export async function checkEncoding(
 
 export async function openFileSource(
   name: string,
-  { io, options: given, context, template, isFinished }: FileSourceOptions,
+  { io, options: given, context, template, pipes, isFinished }: FileSourceOptions,
 ): Promise<ImportSource<InputRecord>> {
   const isKeyed = template?.fields.includes(memberNameField) === true;
   let options = isKeyed ? { ...given, records: given.records ?? "." } : given;
-  const input = await openBytes(name, { io, signal: context.signal });
+  const input = await openBytes(name, { io, signal: context.signal, pipes });
   try {
     refuseUnsupported(input.head);
     if (options.format === "deno-kv" || isSqlite(input.head)) {
@@ -86,8 +89,8 @@ export async function openFileSource(
           "import a file, or declare them with --types",
       ));
     const scan = async function* (): AsyncGenerator<string> {
-      if (input.filePath === undefined) return yield* replay.scan();
-      const again = await openBytes(name, { io, signal: context.signal });
+      if (input.filePath === undefined && pipes === undefined) return yield* replay.scan();
+      const again = await openBytes(name, { io, signal: context.signal, pipes });
       try {
         yield* decodeText(again, options.encoding);
       } finally {

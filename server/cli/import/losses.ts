@@ -18,6 +18,7 @@ export function acceptLoss(
   { kind, text }: { readonly kind: string; readonly text: string },
 ): void {
   if (options.ignore?.includes(kind)) return context.note(text);
+  context.omit(kind, `records that need --ignore ${kind}`);
   throw new TypeError(`--ignore ${kind} is needed for ${text}`);
 }
 

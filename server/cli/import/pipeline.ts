@@ -69,9 +69,10 @@ export class ImportPipeline {
       shortensTtls: ignore?.includes("ttls"),
       nowMs: Date.now(),
       note,
+      omit: (kind: string, text: string) => report.omit(kind, text),
       contentTypeOf: valueTyper(valueType, note),
     };
-    const unreported = { ...context, note() {} };
+    const unreported = { ...context, note() {}, omit() {} };
     for (const record of chunk.skipped ?? []) {
       this.hasLoggedWrites ||= "isLogged" in record;
       const change = changeOf(record, unreported);

@@ -7,10 +7,18 @@
  */
 import type { Buffer } from "node:buffer";
 import { batchesOf } from "../../../storage/env/mod.ts";
+import { ttlMsMax } from "../../wire/limits.ts";
+import { durationText } from "../../wire/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { readCollection } from "./redis_collections.ts";
 import { clusterModeError, connectRedis, type RedisConnection } from "./redis_connection.ts";
-import type { ImportChunk, ImportRecord, ImportSource, SourceContext } from "./source.ts";
+import type {
+  ImportChunk,
+  ImportRecord,
+  ImportSource,
+  SourceCheck,
+  SourceContext,
+} from "./source.ts";
 
 interface RedisKey {
   readonly key: Buffer;
@@ -22,6 +30,7 @@ interface RedisKey {
 const chunkSizeBytes = 4 * 2 ** 20;
 /** Lets 32 collections be read at once. */
 const collectionSizeBytes = chunkSizeBytes / 32;
+const collectionTypes: readonly string[] = ["hash", "list", "set", "zset"];
 const namedKeyCountMax = 5;
 
 /** Opens `redis://` or `rediss://`. */
@@ -105,18 +114,26 @@ class RedisSource implements ImportSource {
     this.#cursor = position[2];
   }
 
+  async check({ omit, ignore }: SourceCheck): Promise<void> {
+    for await (const { names } of this.#scan()) {
+      await Promise.all(names.map(async (key) => {
+        const type = String(await this.#redis.command("TYPE", key));
+        if (type !== "string" && !collectionTypes.includes(type)) {
+          if (type !== "none" && !ignore.includes(type)) this.#skip({ key, type }, omit);
+          return;
+        }
+        if (ignore.includes("ttls") || await this.#redis.command<number>("PTTL", key) <= ttlMsMax) {
+          return;
+        }
+        omit("ttls", `keys whose TTL exceeds the limit of ${durationText(ttlMsMax)}`);
+      }));
+    }
+  }
+
   async *chunks(): AsyncGenerator<ImportChunk> {
-    const pattern = `${(this.#context.prefix ?? "").replaceAll(/[\\*?[\]]/g, "\\$&")}*`;
     try {
-      for (let progress = 0; this.#cursor !== "end";) {
-        const [next, names] = await this.#redis.command<[Buffer, Buffer[]]>(
-          "SCAN",
-          this.#cursor,
-          "MATCH",
-          pattern,
-          "COUNT",
-          "1000",
-        );
+      let progress = 0;
+      for await (const { names, cursor } of this.#scan()) {
         const inspected = await Promise.all(names.map((key) => this.#inspect(key)));
         for (const keys of batchesOf(inspected, chunkSizeBytes, ({ sizeBytes }) => sizeBytes)) {
           const records = await Promise.all(
@@ -125,8 +142,7 @@ class RedisSource implements ImportSource {
           progress += keys.length;
           yield { records: records.flat(), progress };
         }
-        this.#cursor = String(next) === "0" ? "end" : String(next);
-        yield { records: [], position: this.#runId?.concat(":", this.#cursor) };
+        yield { records: [], position: this.#runId?.concat(":", cursor) };
       }
     } catch (error) {
       if (!this.#context.signal.aborted) throw error;
@@ -135,6 +151,23 @@ class RedisSource implements ImportSource {
 
   close(): void {
     this.#redis.close();
+  }
+
+  /** Yields the keys from the starting position on, each page with the cursor after it. */
+  async *#scan(): AsyncGenerator<{ readonly names: readonly Buffer[]; readonly cursor: string }> {
+    const pattern = `${(this.#context.prefix ?? "").replaceAll(/[\\*?[\]]/g, "\\$&")}*`;
+    for (let cursor = this.#cursor; cursor !== "end";) {
+      const [next, names] = await this.#redis.command<[Buffer, Buffer[]]>(
+        "SCAN",
+        cursor,
+        "MATCH",
+        pattern,
+        "COUNT",
+        "1000",
+      );
+      cursor = String(next) === "0" ? "end" : String(next);
+      yield { names, cursor };
+    }
   }
 
   async #inspect(key: Buffer): Promise<RedisKey> {
@@ -158,7 +191,7 @@ class RedisSource implements ImportSource {
       const value = await this.#redis.command<Buffer | null>("GET", key);
       if (value === null) return [];
       content = { value };
-    } else if (["hash", "list", "set", "zset"].includes(type)) {
+    } else if (collectionTypes.includes(type)) {
       const collection = await readCollection(this.#redis, { key, type, sizeBytesMax });
       if (collection === undefined) return tooLarge;
       if (collection.isEmpty) return [];
@@ -168,7 +201,7 @@ class RedisSource implements ImportSource {
       }
       content = { value: collection.json, contentType: "application/json" };
     } else {
-      if (type !== "none") this.#skip(key, type);
+      if (type !== "none") this.#skip({ key, type }, this.#context.omit);
       return [];
     }
     // -1 means no expiry, and -2 no key.
@@ -178,12 +211,12 @@ class RedisSource implements ImportSource {
       : [{ key, ...content, expiresAtMs: ttlMs < 0 ? undefined : Date.now() + ttlMs }];
   }
 
-  #skip(key: Buffer, type: string): void {
-    this.#context.omit(type, `skipped keys of type ${type}`);
+  #skip({ key, type }: Pick<RedisKey, "key" | "type">, omit: SourceContext["omit"]): void {
+    omit(type, `keys of the unsupported type ${type}`);
     const count = (this.#skippedCounts.get(type) ?? 0) + 1;
     this.#skippedCounts.set(type, count);
     if (count <= namedKeyCountMax) {
-      this.#context.log(`Skipping the ${type} ${JSON.stringify(String(key))}`);
+      this.#context.log(`Cannot import the ${type} ${JSON.stringify(String(key))}`);
     }
   }
 }

@@ -34,6 +34,14 @@ export class ImportReport {
     if (count > 0) this.omittedKinds.add(kind);
   }
 
+  /** Takes over the findings of a check that has refused the import. */
+  adopt(check: ImportReport): void {
+    for (const [text, count] of check.notes) this.notes.set(text, count);
+    for (const kind of check.omittedKinds) this.omittedKinds.add(kind);
+    this.#failures.push(...check.#failures);
+    this.failedCount += check.failedCount;
+  }
+
   explain(text: string): void {
     this.#explanations.push(this.where + text);
   }

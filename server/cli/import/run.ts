@@ -22,6 +22,7 @@ import { KeyTemplate } from "./key_template.ts";
 import { LeaseCopies, namedLeases } from "./lease_copies.ts";
 import { omissionError } from "./losses.ts";
 import { type ImportOptions, refuseOtherOptions } from "./options.ts";
+import { PipeCopies } from "./pipe_copies.ts";
 import { ImportPipeline } from "./pipeline.ts";
 import { reportRepeats } from "./repeated_keys.ts";
 import { ImportReport } from "./report.ts";
@@ -36,6 +37,8 @@ interface Run {
   readonly options: ImportOptions;
   readonly report: ImportReport;
   readonly stop: AbortController;
+  /** Set if pipes are read twice. */
+  readonly pipes?: PipeCopies;
 }
 
 /** The interval at which the position is printed, so that it survives a crash. */
@@ -69,7 +72,12 @@ export async function runImport(
   client.onWarning = (text) => text.startsWith("unportable_json") || onWarning?.(text);
   const sender = new ImportSender(client);
   const report = new ImportReport();
-  const run = { io, options, report, stop: new AbortController() };
+  const { dryRun, verify, key, lastWins } = options;
+  // With `--key`, the records are staged instead.
+  await using pipes = dryRun || verify || key !== undefined || lastWins
+    ? undefined
+    : new PipeCopies();
+  const run = { io, options, report, stop: new AbortController(), pipes };
   using leases = new LeaseCopies(client, report);
   const source = await openSource(names, run, leaseTargetOf(run, leases));
   try {
@@ -133,7 +141,7 @@ async function countKeys({ io, options }: Run): Promise<number> {
 
 async function openSource(
   names: readonly string[],
-  { io, options, report, stop }: Run,
+  { io, options, report, stop, pipes }: Run,
   leases: LeaseTarget | undefined,
 ): Promise<ImportSource<InputRecord>> {
   const context: SourceContext = {
@@ -164,7 +172,7 @@ async function openSource(
   }
   if (scheme === undefined) {
     const template = options.key === undefined ? undefined : new KeyTemplate(options.key);
-    const given = { io, options, context, template };
+    const given = { io, options, context, template, pipes };
     if (names.length > 1) {
       return await openFileList(names, { ...given, onFile: (file) => report.where = `${file}: ` });
     }
@@ -193,16 +201,44 @@ function schemeOf(name: string): string | undefined {
   return /^([a-z][a-z\d+]+):\/\//i.exec(name)?.[1].toLowerCase();
 }
 
-/** Reads files that have their own keys once more, and returns the error for repeated keys. */
-async function findRepeats(
+/** Returns the error for the losses that a check has found, unless they are accepted. */
+function lossErrorOf(found: ImportReport, { options, report }: Run): CliError | undefined {
+  if (omissionError(found, options) === undefined) return undefined;
+  report.adopt(found);
+  return omissionError(report, options);
+}
+
+/** Returns the error for what an import from a server would lose. */
+async function checkServer(
+  source: ImportSource<InputRecord>,
+  run: Run,
+): Promise<CliError | undefined> {
+  const { io, options } = run;
+  const found = new ImportReport();
+  await source.check?.({
+    client: clientOf(io, options).retryOverload(io),
+    keyPrefix: options.keyPrefix ?? "",
+    ignore: options.ignore ?? [],
+    omit: (...given) => found.omit(...given),
+  });
+  return lossErrorOf(found, run);
+}
+
+/** Reads files or copies of pipes once more, and returns the error for repeated keys or for losses. */
+async function checkFiles(
   names: readonly string[],
-  { io, options, report, stop }: Run,
+  run: Run,
   onProgress: (bytes: number) => void,
 ): Promise<CliError | undefined> {
+  const { io, options, report, stop } = run;
   // The import itself reports everything else.
-  const silent = { io: { ...io, writeError() {} }, options, report: new ImportReport(), stop };
+  const silent = {
+    ...run,
+    io: Object.create(io, { writeError: { value() {} } }),
+    report: new ImportReport(),
+  };
   const source = await openSource(names, silent, undefined);
-  const seen = new KeySet();
+  const seen = options.lastWins === true ? undefined : new KeySet();
   const pipeline = new ImportPipeline({
     ...options,
     keyPrefix: options.keyPrefix ?? "",
@@ -218,15 +254,16 @@ async function findRepeats(
       await pipeline.add(chunk);
       boundHeap();
       stop.signal.throwIfAborted();
-      if (pipeline.hasLoggedWrites) return undefined;
     }
+    const lossError = lossErrorOf(silent.report, run);
+    if (lossError !== undefined || seen === undefined || pipeline.hasLoggedWrites) return lossError;
     const findings = { isDistinct: false, isLog: false, hasTemplate: false };
     return reportRepeats(report, { ...findings, repeats: pipeline.repeats() });
   } catch (error) {
     report.where = silent.report.where;
     throw error;
   } finally {
-    seen.close();
+    seen?.close();
     await source.close();
   }
 }
@@ -235,8 +272,9 @@ async function findRepeats(
 async function transfer(
   source: ImportSource<InputRecord>,
   target: ImportTarget,
-  { io, options, report, stop, names }: Run & { readonly names: readonly string[] },
+  { names, ...run }: Run & { readonly names: readonly string[] },
 ): Promise<{ readonly fatal?: CliError; readonly repeatsError?: CliError }> {
+  const { io, options, report, stop, pipes } = run;
   const isByLine = lineFormats.has(source.format);
   let position = options.resume ?? (isByLine ? String(options.skipLines) : undefined);
   const hint = () =>
@@ -249,9 +287,11 @@ async function transfer(
   const seen = options.follow === true ? undefined : new KeySet();
   const isWriting = options.dryRun !== true && options.verify !== true;
   const isStaged = isWriting && options.key !== undefined && options.lastWins !== true;
-  const isReadTwice = isWriting && !isStaged && options.lastWins !== true &&
-    source.unit === "bytes" &&
-    !(await Promise.all(names.map((name) => isRegularFile(name, io)))).includes(false);
+  const isReadTwice = isWriting && !isStaged && source.unit === "bytes" &&
+    (pipes !== undefined ||
+      !(await Promise.all(names.map((name) => isRegularFile(name, io)))).includes(false));
+  // Each pass makes up half of the progress, unless the size is unknown.
+  const isHalved = isReadTwice && source.total > 0;
   const keyPrefix = options.keyPrefix ?? "";
   const repeatsErrorOf = (repeats: Repeats | undefined): CliError | undefined =>
     reportRepeats(report, {
@@ -287,7 +327,7 @@ async function transfer(
         );
       }
       if (progress !== undefined) {
-        bar.update(isReadTwice ? ((source.total ?? 0) + progress) / 2 : progress, source.total);
+        bar.update(isHalved ? (source.total + progress) / 2 : progress, source.total);
       }
       if (options.follow === true) io.writeError(report.takeFailures());
     },
@@ -308,10 +348,11 @@ async function transfer(
   });
   let isFollowing = false;
   try {
-    if (isWriting) refuse(omissionError(report, options));
+    if (isWriting) refuse(omissionError(report, options) ?? await checkServer(source, run));
     if (isReadTwice) {
-      const onProgress = (bytes: number): void => bar.update(bytes / 2, source.total);
-      refuse(await findRepeats(names, { io, options, report, stop }, onProgress));
+      const onProgress = (bytes: number): void =>
+        bar.update(isHalved ? bytes / 2 : bytes, source.total);
+      refuse(await checkFiles(names, run, onProgress));
     }
     const check = (repeats: Repeats | undefined): void =>
       refuse(repeatsErrorOf(repeats) ?? omissionError(report, options));

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type { ServerCalls } from "../support/server_calls.ts";
 
 /** A key to write. */
 export interface ImportEntry {
@@ -102,6 +103,14 @@ export interface SourceContext {
   environment(name: string): string | undefined;
 }
 
+/** What a server is checked with. */
+export interface SourceCheck extends Pick<SourceContext, "omit"> {
+  readonly client: ServerCalls;
+  readonly keyPrefix: string;
+  /** The kinds of loss that are accepted, and need not be looked for. */
+  readonly ignore: readonly string[];
+}
+
 /** An open source. It is read once; `--verify` compares its records instead of writing them. */
 export interface ImportSource<Item = ImportRecord> {
   /** The name of the format, such as `csv`. */
@@ -111,6 +120,8 @@ export interface ImportSource<Item = ImportRecord> {
   readonly rewritesKeys?: boolean;
   /** The expected final `progress`, or 0 if unknown. */
   readonly total: number;
+  /** Finds what an import from a server would lose, before anything is written. */
+  check?(check: SourceCheck): Promise<void>;
   /** @throws {CliError} if reading cannot continue. Earlier chunks are still written. */
   chunks(): AsyncIterable<ImportChunk<Item>>;
   /** Releases files and connections. Always called, once. */

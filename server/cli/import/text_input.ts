@@ -40,7 +40,10 @@ export function withMutedNotes(input: TextInput, isMuted: () => boolean): TextIn
   const note: SourceContext["note"] = (text, count) => {
     if (!isMuted()) context.note(text, count);
   };
-  return { ...input, context: { ...context, note } };
+  const omit: SourceContext["omit"] = (...given) => {
+    if (!isMuted()) context.omit(...given);
+  };
+  return { ...input, context: { ...context, note, omit } };
 }
 
 /**

@@ -124,8 +124,8 @@ Deno.test("undelete, revert and import never make a leased key permanent unnotic
       match(stderr, /lease_not_found: .*--no-ttl/);
     }
     await rejects(connect(url).revert("s/1", versionstamp, { keepLease: true }), { code: "gone" });
-    deepEqual(await keysAt(url), ["copy/s/plain", "s/plain"]);
+    deepEqual(await keysAt(url), ["s/plain"]);
     equal((await run(["undelete", "s/1", "--no-ttl"])).exitCode, 0);
-    deepEqual(await keysAt(url), ["copy/s/plain", "s/1", "s/plain"]);
+    deepEqual(await keysAt(url), ["s/1", "s/plain"]);
   });
 });

@@ -205,10 +205,10 @@ Deno.test(
       await using etcd = await new Etcd().start(folder);
       await etcd.call("lease/grant", { ID: "1", TTL: 600 });
       await etcd.put("a", "x", "1");
-      const expectTtl = async (target: string, note: RegExp) => {
+      const expectTtl = async (target: string, note: RegExp, first = /imported 1 /) => {
         await run(["del", "a"]);
         const line = ["import", etcd.url, "--url", target];
-        await expectOutcome(cli(line), 1, /imported 1 /, note, /--ignore leases$/m);
+        await expectOutcome(cli(line), 1, first, note, /--ignore leases$/m);
         await expectOutcome(cli([...line, "--ignore", "leases"]), 0, /imported 1 /, note);
         ok(Number((await stored(url, "a"))?.expiresAtMs) > Date.now());
       };
@@ -219,7 +219,7 @@ Deno.test(
           body,
         });
       await (await post("/v1/leases", '{"ttl":"60s","etcdId":"1"}')).bytes();
-      await expectTtl(url, /with another TTL\): 1\n/);
+      await expectTtl(url, /with another TTL\): 1\n/, /Nothing was stored/);
       await leaseIn(url, "1", "DELETE");
       for (
         const [refusal, note] of [
@@ -233,6 +233,36 @@ Deno.test(
             : undefined);
         await expectTtl(refusing.url, note);
       }
+    }),
+);
+
+Deno.test(
+  "import etcd:// changes nothing if a lease is too large, or has a linked key",
+  needsEtcd,
+  () =>
+    withNode(async (run, { url }, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      await etcd.put("a", "x");
+      await etcd.call("lease/grant", { ID: "1", TTL: 600 });
+      await etcd.put("shop/a", "x", "1");
+      const expectRefusal = async (note: RegExp, ...flags: string[]) => {
+        const patterns = [note, /Nothing was stored.*--ignore leases$/m];
+        await expectOutcome(run(["import", etcd.url, ...flags]), 1, ...patterns);
+        equal((await run(["export"])).stdout, "");
+        deepEqual((await (await fetch(`${url}/v1/leases`)).json()).leases, []);
+      };
+      await withNode(async (_run, peer) => {
+        const link = ["link", "add", "west", peer.url, "--as", "east", "--prefix", "old/shop/"];
+        await expectOutcome(run(link), 0);
+        await expectRefusal(/linked prefix\): 1\n/, "--key-prefix", "old/");
+      });
+      for (const group of numbersTo(100)) {
+        const success = numbersTo(100).map((at) => ({
+          request_put: { key: btoa(`${group}/${at}`), lease: "1" },
+        }));
+        await etcd.call("kv/txn", { success });
+      }
+      await expectRefusal(/limits of a lease\): 1\n/);
     }),
 );
 

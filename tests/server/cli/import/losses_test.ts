@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { gzipSync } from "node:zlib";
 import { withNode } from "../harness.ts";
 import { pieces, preview } from "./preview.ts";
 
@@ -29,6 +30,40 @@ Deno.test("import, --dry-run and --verify fail for each loss, unless --ignore na
         codes.push((await run([...line, ...more], { stdin })).exitCode);
       }
       deepEqual(codes, [0, 0, 1], stdin);
+    }
+  }));
+
+Deno.test("a loss or a repeated key after many records stores nothing, from a pipe or a file", () =>
+  withNode(async (run, _server, folder) => {
+    const entries = Array.from({ length: 1_500 }, (_, at) => `{"key":"k${at}","value":1}\n`).join(
+      "",
+    );
+    const rows = Array.from({ length: 1_500 }, (_, at) => `k${at},1\n`).join("");
+    const file = `${folder}/input`;
+    const cases: readonly (readonly [string, RegExp, ...string[]])[] = [
+      [`${entries}{"key":"k0","value":2}`, /repeated_keys/],
+      [`key,value\n${rows}k0,2`, /repeated_keys/],
+      [`${entries}{"key":"a","value":1,"lease":"l","versionstamp":"0"}`, /--ignore leases$/m],
+      [`${entries}{"key":"a","value":1,"expiresAt":"2200-01-01T00:00:00Z"}`, /line 1501.*ttls/],
+      [`key,value\n${rows}a,\\N`, /--ignore nulls$/m, "--null", "\\N"],
+      ['[{"key":"a","flags":0,"value":""},{"key":"b","flags":1,"value":""}]', /--ignore flags$/m],
+    ];
+    for (const [text, reason, ...flags] of cases) {
+      await Deno.writeTextFile(file, text);
+      const outcomes = [
+        await run(["import", "-", ...flags], { stdin: text }),
+        await run(["import", "-", ...flags], { stdin: new Uint8Array(gzipSync(text)) }),
+        await run(["import", file, ...flags]),
+        ...reason.test("repeated_keys")
+          ? []
+          : [await run(["import", file, "--last-wins", ...flags])],
+      ];
+      for (const { exitCode, stderr } of outcomes) {
+        equal(exitCode, 1);
+        match(stderr, reason);
+        match(stderr, /Nothing was stored/);
+      }
+      equal((await run(["export"])).stdout, "", `${reason}`);
     }
   }));
 

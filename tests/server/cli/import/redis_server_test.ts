@@ -59,10 +59,16 @@ Deno.test(
         ]
       ) await redis.command(...args);
       await expectOutcome(load("--dry-run"), 1, /would import 12 /, /--ignore stream$/m);
+      await expectOutcome(load(), 1, /"log"/, /Nothing was stored.*--ignore .*stream/);
       await expectOutcome(load("--verify"), 1, /12 missing/);
       await expectOutcome(load("--prefix", "a[1]*"), 0, /imported 1 /);
       equal((await stored(url, "a%5B1%5D*"))?.text, "Grüße");
-      await expectOutcome(load("--max-record-size", "4KiB"), 1, /imported 9 /, /key list: .*4096/);
+      await expectOutcome(
+        load("--max-record-size", "4KiB", "--ignore", "stream"),
+        1,
+        /imported 9 /,
+        /key list: .*4096/,
+      );
       await expectOutcome(
         load("--ignore", "stream"),
         0,

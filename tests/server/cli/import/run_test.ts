@@ -126,7 +126,19 @@ Deno.test(
       const stdin = '{"key":"a","value":1}\n{"key":"b","value":2}\n';
       const main = import.meta.resolve("../../../../server/main.ts");
       await using child = new Deno.Command(Deno.execPath(), {
-        args: ["run", launcherFlags, "-A", main, "import", "-", "--batch-size", "1", "--url", url],
+        args: [
+          "run",
+          launcherFlags,
+          "-A",
+          main,
+          "import",
+          "-",
+          "--last-wins",
+          "--batch-size",
+          "1",
+          "--url",
+          url,
+        ],
         stdin: "piped",
         stdout: "null",
         stderr: "piped",
