@@ -1,18 +1,22 @@
 /**
- * A correct call of every command, in an order in which one node with an archive can run them.
+ * A correct call of every command, in an order in which a node with an archive and its standby can run them.
  *
- * `DIR` is a temporary directory, `URL` the node, and `PORT` a free port. `STAMP`, `LEASE` and `JOB` are what an
+ * `DIR` is a temporary directory, `URL` the node, and `PORT` a free port. `STAMP`, `LEASE`, `JOB` and `BACKUP` are what an
  * earlier call has printed.
  *
  * @module
  */
 
-/** A call. If one node cannot carry it out, `code` is the error that follows the checks of the command line. */
+/** A call. */
 export interface CommandCall {
   readonly line: string;
   readonly stdin?: string;
+  readonly isForStandby?: boolean;
+  /** If these nodes cannot carry it out, the error that follows the checks of the command line. */
   readonly code?: string;
-  /** The placeholder that receives the first line of the output. */
+  /** With `code`, a request that the call sends to a mock. Missing for a command that uses no server. */
+  readonly sends?: string;
+  /** The placeholder that receives the first line of the output, or the first `name` in JSON. */
   readonly prints?: string;
 }
 
@@ -37,7 +41,7 @@ const lines: readonly (string | CommandCall)[] = [
   "lease show LEASE",
   "lease list",
   "lease revoke LEASE",
-  { line: "lease keep-alive LEASE", code: "lease_not_found" },
+  { line: "lease keep-alive LEASE", code: "lease_not_found", sends: "PUT /v1/leases/LEASE" },
   "lease run -- true",
   "lock nightly -- true",
   "elect leader -- true",
@@ -50,10 +54,14 @@ const lines: readonly (string | CommandCall)[] = [
   { line: "queue extend mail JOB", prints: "JOB" },
   "queue release mail JOB --dead",
   "queue redrive mail",
-  { line: "queue ack mail JOB", code: "not_found" },
+  { line: "queue ack mail JOB", code: "not_found", sends: "DELETE /v1/queue/mail/JOB" },
   "queue cancel mail one",
   "queue purge mail --yes",
-  { line: "queue adopt mail --from east", code: "refused" },
+  {
+    line: "queue adopt mail --from east",
+    code: "refused",
+    sends: "POST /v1/queues/mail/adopt?from=east",
+  },
   "index create a/ n",
   "index list",
   "index drop a/ n",
@@ -73,25 +81,25 @@ const lines: readonly (string | CommandCall)[] = [
   "members",
   "add n2=127.0.0.1:PORT --role learner",
   "remove n2",
-  { line: "promote-learner n3", code: "not_found" },
+  { line: "promote-learner n3", code: "not_found", sends: "POST /v1/admin/cluster/promote" },
   "transfer --to node1",
-  { line: "force-election --to n3", code: "not_found" },
+  { line: "force-election --to n3", code: "not_found", sends: "POST /v1/admin/cluster/failover" },
   "drain node1 --undo",
   "upgrade status",
   "upgrade finalize",
   "cluster-settings --split-writes 0",
   "shards",
   "locate a/1",
-  "split 1 --dry-run",
-  { line: "merge 1 2", code: "not_found" },
-  { line: "move 1 --from node1 --to n3", code: "refused" },
-  { line: "rebalance --dry-run", code: "refused" },
+  "split 1",
+  "merge 2 3",
+  { line: "move 4 --from node1 --to n3", code: "refused", sends: "POST /v1/admin/cluster/move" },
+  { line: "rebalance --dry-run", code: "refused", sends: "POST /v1/admin/cluster/rebalance" },
   "backup full",
   "backup incremental",
   "backup differential",
   "backup drill",
-  "backup list",
-  { line: "backup info none", code: "not_found" },
+  { line: "backup list --output json", prints: "BACKUP" },
+  "backup info BACKUP",
   "backup verify",
   "backup expire --yes",
   "backup keep year",
@@ -101,22 +109,26 @@ const lines: readonly (string | CommandCall)[] = [
   "archive status",
   "archive find --key a/1",
   "archive check",
-  { line: "archive forget file://DIR/other", code: "not_found" },
+  {
+    line: "archive forget file://DIR/other",
+    code: "not_found",
+    sends: "DELETE /v1/admin/archive?target=file%3A///DIR/other",
+  },
   "restore-point create before",
   "restore-point list",
   "undo --key a/3 --since STAMP --yes",
   "restore --key a/3 --to before",
   "restore-point delete before",
-  { line: "standby status", code: "not_found" },
-  { line: "standby pause", code: "refused" },
-  { line: "standby resume", code: "refused" },
+  { line: "standby status", isForStandby: true },
+  { line: "standby pause", isForStandby: true },
+  { line: "standby resume", isForStandby: true },
   "switchover --abort",
   "fencing status",
-  { line: "fencing export", code: "refused" },
-  { line: "fencing override", code: "refused" },
-  { line: "fencing dismiss", code: "refused" },
-  { line: "promote-standby", code: "refused" },
-  { line: "give-up n3", code: "refused" },
+  { line: "fencing export", code: "refused", sends: "GET /v1/admin/fencing/writes" },
+  { line: "fencing override", code: "refused", sends: "POST /v1/admin/fencing/override" },
+  { line: "fencing dismiss", code: "refused", sends: "POST /v1/admin/fencing/dismiss" },
+  { line: "promote-standby --rehearsal --force", isForStandby: true },
+  { line: "give-up n3", code: "refused", sends: "POST /v1/admin/cluster/give-up" },
   { line: "recover-quorum --data-dir DIR/data", code: "io" },
   "link add west URL --as east",
   "link list",
@@ -124,9 +136,9 @@ const lines: readonly (string | CommandCall)[] = [
   "link pause west",
   "link resume west",
   "link remove west",
-  { line: "link check west", code: "not_found" },
+  { line: "link check west", code: "not_found", sends: "POST /v1/admin/links/west/check" },
   "conflicts list a/",
-  { line: "conflicts take 1", code: "not_found" },
+  { line: "conflicts take 1", code: "not_found", sends: "POST /v1/conflicts/1" },
   "conflicts dismiss --prefix a/ --yes",
   "conflicts policy a/ merge",
   "token create shop --write shop/",
@@ -157,7 +169,7 @@ const lines: readonly (string | CommandCall)[] = [
   "gen compose",
   "completions bash",
   "help get",
-  { line: "complete ankylo", code: "none" },
+  "complete ankylo\tget\ta",
 ];
 
 export const commandCalls: readonly CommandCall[] = lines.map((call) =>

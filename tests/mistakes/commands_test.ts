@@ -85,27 +85,51 @@ Deno.test("every command has a call, and every exception names a value that may 
 Deno.test("the call of every command succeeds, or fails only as listed", async () => {
   const archive = await Deno.makeTempDir({ prefix: "ankylo_mistakes_" });
   const unexpected: string[] = [];
-  await withNode(async (_run, { url }, folder) => {
-    const values: Record<string, string> = { DIR: folder, URL: url, PORT: `${freePorts(1)[0]}` };
-    for (const call of commandCalls) {
-      const given = { stdin: call.stdin, environment: { ANKYLO_TOKEN: token } };
-      const { exitCode, stdout, stderr } = await cli(wordsOf(call, values), given);
-      const code = exitCode === 0 ? undefined : /^ankylo: (\w+)/m.exec(stderr)?.[1] ?? "none";
-      if (code !== call.code || exitCode === 2) unexpected.push(`${call.line}: ${stderr}\n`);
-      if (call.prints !== undefined) values[call.prints] = stdout.split("\n")[0];
-    }
-  }, { accessToken: token, archive: `file://${archive}`, audit: "all" })
+  await withNode((_run, { url }, folder) =>
+    withNode(async (_run, standby) => {
+      const values: Record<string, string> = { DIR: folder, PORT: `${freePorts(1)[0]}` };
+      for (const call of commandCalls) {
+        const given = { stdin: call.stdin, environment: { ANKYLO_TOKEN: token } };
+        const words = wordsOf(call, { ...values, URL: call.isForStandby ? standby.url : url });
+        const { exitCode, stdout, stderr } = await cli(words, given);
+        const code = exitCode === 0 ? undefined : /^ankylo: (\w+)/m.exec(stderr)?.[1] ?? "none";
+        if (code !== call.code || exitCode === 2) unexpected.push(`${call.line}: ${stderr}\n`);
+        if (call.prints === undefined) continue;
+        values[call.prints] = stdout.startsWith("{")
+          ? /"name":"(.*?)"/.exec(stdout)?.[1] ?? stdout
+          : stdout.split("\n")[0];
+      }
+    }, { accessToken: token, follow: `file://${archive}` }), {
+    accessToken: token,
+    archive: `file://${archive}`,
+    audit: "all",
+  })
     .finally(() => Deno.remove(archive, { recursive: true }));
   equal(unexpected.length, 0, unexpected.join(""));
+});
+
+Deno.test("a call that those nodes refuse sends its request to the mock that its mistakes never reach", async () => {
+  await withStub(refusal, async (_run, sent, url) => {
+    for (const call of commandCalls.filter(({ code }) => code !== undefined)) {
+      const words = wordsOf(call, { URL: url, DIR: "/DIR" });
+      equal(words.includes("--url"), call.sends !== undefined, call.line);
+      if (call.sends === undefined) continue;
+      const { exitCode } = await cli(words);
+      const requests = sent.splice(0).map(({ method, path }) => `${method} ${path}`);
+      deepEqual([exitCode, requests[0]], [1, call.sends], call.line);
+    }
+  });
 });
 
 Deno.test("every command refuses an unknown option, a surplus argument, and an empty, missing or dropped value", async () => {
   await withoutEffect(async (values) => {
     const accepted: string[] = [];
     for (const call of commandCalls) {
-      for (const [words, reason] of mistakesIn(call, values)) {
+      for (const [words, ...reasons] of mistakesIn(call, values)) {
         const { exitCode, stderr } = await cli(words, { stdin: call.stdin });
-        if (exitCode !== 2 || !reason.test(stderr)) accepted.push(`${words.join(" ")}: ${stderr}`);
+        if (exitCode !== 2 || !reasons.some((one) => stderr.includes(one))) {
+          accepted.push(`${words.join(" ")}: ${stderr}`);
+        }
       }
     }
     equal(accepted.length, 0, accepted.join(""));
@@ -177,8 +201,18 @@ Deno.test("an option of another mode is refused", async () => {
     "restore --to 1h --key a --diff --dry-run",
     "conflicts policy a/ none --keep 1d",
     "shell --output json",
-  ].map((line) => [line, /cannot be combined|requires|leave out|instead/]));
+  ].map((line) => {
+    const lastFlag = line.split(" ").findLast((word) => word.startsWith("--"));
+    return [
+      line,
+      new RegExp(`^(?=.*${lastFlag}\\b).*(cannot be combined|requires|leave out|instead)`),
+    ];
+  }));
 });
+
+function refusal(): Response {
+  return new Response(null, { status: 400 });
+}
 
 function* leavesOf(command: Command, path = ""): Generator<[string, Command]> {
   if (command.commands.length === 0) yield [path, command];
@@ -195,7 +229,7 @@ function nameOf({ line }: CommandCall): string {
 
 function wordsOf(call: CommandCall, values: Readonly<Record<string, string>>): string[] {
   const words = call.line.split(" ").map((word) =>
-    word.replace(/DIR|URL|PORT|STAMP|LEASE|JOB/, (name) => values[name] ?? name)
+    word.replace(/DIR|URL|PORT|STAMP|LEASE|JOB|BACKUP/, (name) => values[name] ?? name)
   );
   const hasUrl = commands.get(nameOf(call))?.options.some(({ long }) => long === "--url");
   return hasUrl ? withOptions(words, ["--url", values.URL]) : words;
@@ -205,17 +239,17 @@ function withOptions(words: readonly string[], options: readonly string[]): stri
   return words.toSpliced(words.includes("--") ? words.indexOf("--") : words.length, 0, ...options);
 }
 
-/** Yields wrong variants of a call, each with what its refusal must say. */
+/** Yields wrong variants of a call, each with the texts of which its refusal must have one. They name the mistake. */
 function* mistakesIn(
   call: CommandCall,
   values: Readonly<Record<string, string>>,
-): Generator<[words: string[], reason: RegExp]> {
+): Generator<[words: string[], ...reasons: string[]]> {
   const name = nameOf(call);
   const { options, registeredArguments } = commandOf(name);
   const words = wordsOf(call, values);
   const mayBeEmpty = Object.values(emptyValues).flat();
   for (const flag of ["--no-such-option", "--version"]) {
-    yield [withOptions(words, [flag]), /unknown option/];
+    yield [withOptions(words, [flag]), `unknown option '${flag}'`];
   }
   const first = name.split(" ").length;
   const end = words.findIndex((word, at) => at >= first && /^-./.test(word));
@@ -224,19 +258,26 @@ function* mistakesIn(
     words.toSpliced(first, given.length, ...other);
   const complete = registeredArguments.map((_, at) => given[at] ?? "1");
   if (!registeredArguments.some(({ variadic }) => variadic)) {
-    yield [withArguments([...complete, "surplus"]), /too many arguments/];
+    yield [withArguments([...complete, "surplus"]), "too many arguments"];
   }
   for (const [at, argument] of registeredArguments.entries()) {
     if (mayBeEmpty.includes(`${name} <${argument.name()}>`)) continue;
-    yield [withArguments([...complete.slice(0, at), "", ...given.slice(at + 1)]), /empty|value ''/];
+    yield [
+      withArguments([...complete.slice(0, at), "", ...given.slice(at + 1)]),
+      `<${argument.name()}> is empty`,
+      `value '' is invalid for argument '${argument.name()}'`,
+      `${argument.name()} is empty`,
+    ];
   }
   for (const option of options.filter(({ required, optional }) => required || optional)) {
     const flag = option.long ?? "";
-    if (!mayBeEmpty.includes(`${name} ${flag}`)) yield [withOptions(words, [flag, ""]), /is empty/];
-    if (option.required) yield [withOptions(words, [flag, flag]), /has no value/];
+    if (!mayBeEmpty.includes(`${name} ${flag}`)) {
+      yield [withOptions(words, [flag, ""]), `${flag} is empty`];
+    }
+    if (option.required) yield [withOptions(words, [flag, flag]), `${flag} has no value`];
     const [one, other] = twoValuesOf(option);
     if (other === undefined || option.variadic || collects(option, one, other)) continue;
-    yield [withOptions(words, [flag, one, flag, other]), /given twice/];
+    yield [withOptions(words, [flag, one, flag, other]), `${flag} is given twice`];
   }
 }
 
@@ -271,7 +312,7 @@ async function withoutEffect(
 ): Promise<void> {
   const folder = await Deno.makeTempDir({ prefix: "ankylo_mistakes_" });
   try {
-    await withStub(() => new Response(null, { status: 400 }), async (_run, sent, url) => {
+    await withStub(refusal, async (_run, sent, url) => {
       await test({ DIR: folder, URL: url });
       deepEqual(sent.map(({ method, path }) => `${method} ${path}`), []);
     });

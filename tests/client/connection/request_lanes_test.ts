@@ -136,5 +136,6 @@ Deno.test("commits that wait for a shard let others pass, up to a limit", () =>
     stuck.push(...times(500, (number) => outcomeOf(commit(member.db, 300 + number))));
     await sleep(6_000);
     equal(waiting.size, 128 + 512);
+    member.network = store;
     await Promise.all(stuck);
   }));
