@@ -358,7 +358,7 @@ trial("a full disk is mended from inside", [], async (given) => {
   await eventually(async () => equal(await write(), 507));
   await run("ankylo reserve free --data-dir /var/lib/ankylo");
   await run("ankylo del --prefix tmp/ --yes");
-  await run("ankylo retention set tmp/ 0s");
+  await run("ankylo retention set tmp/ 0s --yes");
   await run("ankylo vacuum");
   equal(await write(), 200);
   await run("ankylo vacuum --report");
@@ -485,7 +485,7 @@ trial("a value is erased from the node and its archive", ["grep"], async (given)
   await run("ankylo backup keep yearly --at latest");
   for (const folder of ["data", "archive"]) notEqual(await filesIn(folder), "");
   await run("ankylo del user/1");
-  await run("ankylo retention set user/1 0s");
+  await run("ankylo retention set user/1 0s --yes");
   await run("ankylo vacuum --holders");
   await eventually(async () => {
     doesNotMatch(await run("ankylo vacuum"), /may remain/);

@@ -25,7 +25,7 @@ interface ChangeOptions extends KeyVerbOptions {
   readonly yes?: boolean;
 }
 
-const yesHelp = "do not ask before old versions that a rule has kept are given up";
+const yesHelp = "do not ask before old versions that are kept now are given up";
 const route = "/v1/admin/retention";
 
 export function defineRetention(command: Command, io: CliIo): void {
@@ -111,7 +111,7 @@ async function runRemove(io: CliIo, prefix: string, options: ChangeOptions): Pro
   await io.write(answer.deleted === false ? "there was no such rule\n" : "removed\n");
 }
 
-/** Asks before keys keep less history than a rule has promised them. Without a term, the prefix loses its rule. */
+/** Asks before keys keep less history than they do now. Without a term, the prefix loses its rule. */
 async function confirmShortening(
   io: CliIo,
   given: { readonly prefix: string; readonly term?: Rule },
@@ -122,14 +122,18 @@ async function confirmShortening(
   const prefix = prefixText(given.prefix, options.keyBase64);
   const textOf = (rule: Rule): string =>
     prefixText(rule.prefix ?? rule.prefixBase64, rule.prefix === undefined);
-  const [current, outer = node]: Rule[] = rules.filter((rule) => prefix.startsWith(textOf(rule)))
+  const [rule, outer = node]: Rule[] = rules.filter((rule) => prefix.startsWith(textOf(rule)))
     .toSorted((left, right) => textOf(right).length - textOf(left).length);
-  if (current === undefined || (given.term === undefined && textOf(current) !== prefix)) return;
+  if (given.term === undefined && (rule === undefined || textOf(rule) !== prefix)) return;
+  const current: Rule = rule ?? node;
   const next = given.term ?? outer;
   const keepsAll = current.versions === undefined
     ? (parseDurationMs(next.retention ?? "") ?? 0) >=
       (parseDurationMs(current.retention ?? "") ?? 0)
     : (next.versions ?? 0) >= current.versions;
   if (keepsAll) return;
-  confirmLoss(io, `This deletes old versions that the rule for ${prefixShown(current)} has kept`);
+  const keeper = rule === undefined
+    ? `the default of ${node.retention}`
+    : `the rule for ${prefixShown(rule)}`;
+  confirmLoss(io, `This deletes old versions that ${keeper} has kept`);
 }

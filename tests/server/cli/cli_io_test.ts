@@ -1,7 +1,8 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { givenPath, processIo, readInput } from "../../../server/cli/cli_io.ts";
+import { runCli } from "../../../server/cli/run.ts";
 import { readLines } from "../../../server/cli/support/read_lines.ts";
-import { fakeIo } from "./harness.ts";
+import { fakeIo, withNode } from "./harness.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 import * as fc from "../../support/fast_check.ts";
 
@@ -48,3 +49,13 @@ Deno.test("readLines() counts a last line without a break, and refuses broken UT
   const broken = new Blob([new Uint8Array([0x61, 0xff])]).stream();
   await rejects(() => Array.fromAsync(readLines(broken)), { code: "invalid_line" });
 });
+
+Deno.test("a command with a value leaves stdin to the next reader", () =>
+  withNode(async (run, { url }) => {
+    const { io } = fakeIo({ stdin: "the rest of a list\n" });
+    for (const line of ["put a 1", 'patch b {"n":1} --upsert', "queue add mail hello"]) {
+      equal(await runCli([...line.split(" "), "--url", url], io), 0, line);
+    }
+    equal(await new Response(io.stdin).text(), "the rest of a list\n");
+    equal((await run(["get", "a"])).stdout, "1");
+  }));

@@ -49,7 +49,7 @@ Deno.test("the commands of the runbook erase a value from a node's files", async
   await withNode(async (run, _, folder) => {
     await run(["put", "user/1", secret]);
     ok(filesWithSecret(new DenoDisk(), folder).length > 0);
-    for (const command of ["del user/1", "retention set user/1 0s", "vacuum"]) {
+    for (const command of ["del user/1", "retention set user/1 0s --yes", "vacuum"]) {
       equal((await run(command.split(" "))).exitCode, 0);
     }
     deepEqual(filesWithSecret(new DenoDisk(), folder), []);

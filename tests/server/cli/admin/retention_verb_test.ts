@@ -29,7 +29,10 @@ Deno.test("retention shows the rules and, at the end, what counts for all other 
 Deno.test("retention set sends a duration or a count under the prefix's bytes", async () => {
   await withStub(() => Response.json({ deleted: true }), async (run, sent) => {
     equal((await run(["retention", "set", "a b/", "1m"])).exitCode, 0);
-    equal((await run(["retention", "set", "/w==", "versions=5", "--key-base64"])).exitCode, 0);
+    equal(
+      (await run(["retention", "set", "/w==", "versions=5", "--key-base64", "-y"])).exitCode,
+      0,
+    );
     equal((await run(["retention", "remove", "a b/"])).stdout, "removed\n");
     const changes = sent.filter(({ method }) => method !== "GET");
     deepEqual(changes.map(({ method, path, body }) => `${method} ${path} ${body}`), [
@@ -56,7 +59,7 @@ for (const args of [["forget"], ["set", "a/"], ["remove"]]) {
 
 Deno.test("retention rules come and go on a node", async () => {
   await withNode(async (run) => {
-    equal((await run(["retention", "set", "a/", "1m"])).exitCode, 0);
+    equal((await run(["retention", "set", "a/", "1m", "--yes"])).exitCode, 0);
     const rules = async () => JSON.parse((await run(["retention", "-o", "json"])).stdout).rules;
     deepEqual(
       (await rules()).map(({ prefix, retention }: Record<string, string>) => [
@@ -70,15 +73,34 @@ Deno.test("retention rules come and go on a node", async () => {
   });
 });
 
-Deno.test("retention needs --yes to keep less history than a rule has", async () => {
+Deno.test("retention needs --yes to keep less history than a rule or the default does", async () => {
   await withNode(async (run) => {
     const exitCodeOf = async (line: string) =>
       (await run(["retention", ...line.split(" ")])).exitCode;
-    for (const line of ["set a/ 1d", "set a/ 30d", "set a/b/ 60d", "set c/ 0s", "remove c/"]) {
+    for (
+      const line of [
+        "set a/ 1d",
+        "set a/ 30d",
+        "set a/b/ 60d",
+        "set c/ 0s -y",
+        "remove c/",
+        "set d/ 10m",
+        "remove e/",
+      ]
+    ) {
       equal(await exitCodeOf(line), 0, line);
     }
     for (
-      const line of ["set a/ 30m", "set a/ versions=5", "set a/x 1d", "remove a/b/", "remove a/"]
+      const line of [
+        "set c/ 0s",
+        "set c/ 9m",
+        "set c/ versions=5",
+        "set a/ 30m",
+        "set a/ versions=5",
+        "set a/x 1d",
+        "remove a/b/",
+        "remove a/",
+      ]
     ) {
       equal(await exitCodeOf(line), 2, line);
     }

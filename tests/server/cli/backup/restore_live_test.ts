@@ -223,7 +223,7 @@ Deno.test(
   { ignore: !isSweep },
   async () => {
     await withNode(async (run) => {
-      await json(run, "retention", "set", "user/", "versions=5");
+      await json(run, "retention", "set", "user/", "versions=5", "--yes");
       const to = await deleteUsers(run);
       await untilHolds(async () => {
         await json(run, "put", "other", "1");

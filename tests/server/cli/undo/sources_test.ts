@@ -22,7 +22,7 @@ Deno.test("without an archive, undo reaches as far back as the retention of all 
   withNode(async (run, { url }) => {
     const db = new Commands(run);
     await db.text("retention set u/long/ 1h");
-    await db.text("retention set u/counted/ versions=5");
+    await db.text("retention set u/counted/ versions=5 --yes");
     await db.write({ "u/long/1": 1, "u/counted/1": 1, "u/short/1": 1 });
     const since = await db.mark();
     await db.text("del --prefix u/ --yes");
