@@ -8,7 +8,8 @@ import { freePorts } from "../../support/free_ports.ts";
 import { startListening } from "../../support/installed_programs.ts";
 import { ServerProcess } from "../../support/server_process.ts";
 import { until } from "../ankylo_node.ts";
-import { cpuSeconds, resetPeakMemory, residentMebibytes } from "../process_meter.ts";
+import { resetPeakMemory, residentMebibytes } from "../process_meter.ts";
+import { cpuMsOf } from "./cpu_clock.ts";
 import { Http } from "./http_calls.ts";
 import type { Cost } from "./verdict.ts";
 
@@ -89,6 +90,3 @@ export class Nodes implements AsyncDisposable {
   }
 }
 
-function cpuMsOf({ pid }: ServerProcess): number {
-  return cpuSeconds(pid) * 1_000;
-}
