@@ -85,6 +85,9 @@ class RangeReader {
   /** Applies to the entries that are not encoded yet. */
   #limit: number;
   #count = 0;
+  /** The last key of the result so far, and the number of keys up to it, regardless of the filters. */
+  #lastKey = "";
+  #lastRank = 0;
 
   constructor(request: RangeRequest, snapshot: Snapshot, overlay: Overlay | undefined) {
     this.#request = request;
@@ -121,7 +124,13 @@ class RangeReader {
         if (kvs.length <= 2 * this.#limit) continue;
         snapshot.store.keep(-sizeOfShown(this.#sort().splice(this.#limit + 1)));
       } else if (kvs.length > this.#limit) {
-        this.#count = await snapshot.count(span);
+        const { version, store: { shared } } = snapshot;
+        this.#count = shared?.remainingCounts.get(version, span) ?? await snapshot.count(span);
+        shared?.remainingCounts.add(version, span, {
+          key: this.#lastKey,
+          remainingCount: this.#count - this.#lastRank,
+          isReverse: reverse,
+        });
         return;
       } else if (isWorthEncoding(kvs)) this.#encodeAhead();
     }
@@ -133,6 +142,7 @@ class RangeReader {
   }
 
   #take(entries: readonly Entry[]): void {
+    let rank = this.#count;
     this.#count += entries.length;
     if (this.#request.countOnly) return;
     const { store } = this.#snapshot;
@@ -140,6 +150,7 @@ class RangeReader {
     const freeBytes = this.#isPaged ? store.freeBytes ?? Infinity : Infinity;
     let keptBytes = 0;
     for (const entry of entries) {
+      rank++;
       if (!matches(this.#request, entry)) continue;
       const sizeBytes = entryOverheadBytes + entry.key.length + entry.bytes.length;
       // A page ends where the result would become too large.
@@ -150,6 +161,8 @@ class RangeReader {
       // This entry only shows that there are more.
       if (this.#isInOrder && kvs.length > this.#limit) break;
       keptBytes += sizeBytes;
+      this.#lastKey = entry.key;
+      this.#lastRank = rank;
     }
     store.keep(keptBytes);
   }

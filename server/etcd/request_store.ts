@@ -16,6 +16,7 @@ import { RequestError } from "../wire/errors.ts";
 import { andThen, type MaybePromise } from "./and_then.ts";
 import type { Call } from "./call.ts";
 import { encodeEntries, encodeInSteps, type ResponseName } from "./large_response.ts";
+import { RemainingCounts } from "./remaining_counts.ts";
 import type { KeyValue } from "./requests.ts";
 import { SerializableReads } from "./serializable.ts";
 import type { Store } from "./snapshot.ts";
@@ -28,6 +29,7 @@ export interface SharedState {
   /** By tenant. */
   readonly scanTurns: Turns;
   readonly serializable: SerializableReads;
+  readonly remainingCounts: RemainingCounts;
 }
 
 /** A smaller result needs no reservation. Its connection counts it once it is encoded. */
@@ -50,6 +52,7 @@ export function sharedStateOf(context: AppContext): SharedState {
     keyTurns: new Turns(clock),
     scanTurns: new Turns(clock, scanTurnMs),
     serializable: new SerializableReads(onFatal),
+    remainingCounts: new RemainingCounts(),
   }));
 }
 

@@ -24,6 +24,7 @@ import type { RequestUsage } from "../telemetry/request_usage.ts";
 import { keyField } from "../wire/protobuf_encoder.ts";
 import type { MaybePromise } from "./and_then.ts";
 import { etcdError } from "./errors.ts";
+import type { RemainingCounts } from "./remaining_counts.ts";
 import type { KeySpan, KeyValue } from "./requests.ts";
 import type { Turns } from "./turns.ts";
 
@@ -48,8 +49,11 @@ export interface Store {
   readonly freeBytes?: number;
   /** Orders the scans of large values. Side by side, they could all time out. */
   scanTurn?(): Promise<Disposable | undefined> | undefined;
-  /** Orders the transactions that conflict. */
-  readonly shared?: { readonly keyTurns: Turns };
+  readonly shared?: {
+    /** Orders the transactions that conflict. */
+    readonly keyTurns: Turns;
+    readonly remainingCounts: RemainingCounts;
+  };
 }
 
 /** What a snapshot takes from this node's own state. */
