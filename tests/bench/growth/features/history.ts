@@ -34,7 +34,7 @@ export const historyFeatures: readonly Feature[] = [
   feature({
     name: "History of a hot key (versions)",
     size: 4_000,
-    sizes: { cli: 1_000 },
+    sizes: { cli: 1_000, memory: 1_000 },
     shares: "data",
     async prepare(scene) {
       await scene.storeVersions();

@@ -4,7 +4,7 @@
  * @module
  */
 import { versionOf } from "../../../datasets/api.ts";
-import { each, first, jsonLinesOf, keyOf, sum, textOf, times } from "../data.ts";
+import { chunks, each, first, inTurn, jsonLinesOf, keyOf, sum, textOf, times } from "../data.ts";
 import { type Feature, feature, type Programs } from "../feature.ts";
 
 /** Returns the total length of the values of `count` changes, as text. */
@@ -137,11 +137,11 @@ export const watchFeatures: readonly Feature[] = [
   }),
   feature({
     name: "Idle watches, then a change for each (watches)",
-    size: 300,
-    sizes: { etcd: 800, typescript: 200, kv: 150, python: 100 },
+    size: 200,
+    sizes: { etcd: 500, typescript: 150, kv: 100, python: 80 },
     prepare(scene) {
       const ids = scene.documents().map(([id]) => id);
-      return { input: { ids }, expected: ids.map((id) => scene.prefix + id) };
+      return { input: { ids, url: scene.http.url }, expected: ids.map((id) => scene.prefix + id) };
     },
     async http(http, { prefix, ids }) {
       const watches = await each(ids, (id) => http.watch(`GET /v1/watch?key=${prefix}${id}`));
@@ -180,8 +180,12 @@ export const watchFeatures: readonly Feature[] = [
       await written;
       return keys;
     },
-    async kv(kv, { prefix, ids }) {
-      const readers = ids.map((id) => kv.watch([[prefix, id]]).getReader());
+    async kv(kv, { prefix, ids, url }) {
+      // A connection has only 200 streams.
+      const readers = (await inTurn(chunks(ids, 100), async (ids) => {
+        const own = await Deno.openKv(url);
+        return ids.map((id) => own.watch([[prefix, id]]).getReader());
+      })).flat();
       await each(readers, (reader) => reader.read());
       await each(ids, (id) => kv.set([prefix, id], 1));
       return await each(readers, async (reader) => {
