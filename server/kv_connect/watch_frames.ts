@@ -115,7 +115,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
       this.#keys.length,
       openSizes.stream,
     );
-    this.#exchange.resources.http2?.completed?.catch(() => {}).then(() => this.#onSent());
+    this.#exchange.resources.delivery?.completed?.catch(() => {}).then(() => this.#onSent());
     try {
       this.#frame = await this.#look({ kind: "linearizable" }, this.#exchange.deadlineMs);
     } catch (error) {

@@ -14,7 +14,7 @@ import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { type Original, originals } from "../middleware/shared_body.ts";
 import { asUrgent, type Port } from "../channels/port.ts";
-import { hasBodyEnded, hasFraming, wasReset } from "../wire/unframed_body.ts";
+import { type UnframedBody, unframedBodyOf } from "../wire/unframed_body.ts";
 
 type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -24,8 +24,8 @@ interface Question {
   readonly url: string;
   readonly headers: [string, string][];
   readonly address: string;
-  /** The client's port, if it uses HTTP/2. The note `response_sent` then follows the answer. */
-  readonly http2Port: number | undefined;
+  /** The client's port, if it has a connection. The note `response_sent` then follows the answer. */
+  readonly clientPort: number | undefined;
   readonly hasBody: boolean;
   readonly isUnframed: boolean;
 }
@@ -46,32 +46,39 @@ export function passRequests(
 ): (request: Request, connection?: Connection) => Promise<Response> {
   const bodies = new PortBodies(port);
   const shared = new Map<string, Response>();
+  const unframedBodies = new Map<number, UnframedBody>();
+  port.handle(
+    "unframed",
+    ([id, question]: [number, keyof UnframedBody]) =>
+      unframedBodies.get(id)?.[question]() ?? Promise.reject(new Error("The body was interrupted")),
+  );
   let lastId = 0;
   return async (request, connection) => {
     const { method, url, signal } = request;
     const id = ++lastId;
-    const { body: given, isUnframed } = method === "GET" || method === "HEAD"
-      ? { body: null, isUnframed: false }
-      : await bodyOf(request, { connection, requestCount });
-    // HTTP/2 has no `Host`.
-    const sent = request.headers.has("host") ? undefined : connection?.completed?.catch(() => {});
-    if (given !== null) {
-      bodies.offer(id, given, () => isUnframed && wasReset(request, requestCount()));
-    }
+    const canHaveBody = method !== "GET" && method !== "HEAD";
+    const unframed = canHaveBody
+      ? unframedBodyOf(request, { connection, requestCount })
+      : undefined;
+    if (unframed !== undefined) unframedBodies.set(id, unframed);
+    // The main thread may have to make the first access to such a body.
+    const hasBody = canHaveBody && (unframed !== undefined || request.body !== null);
+    if (hasBody) bodies.offer(id, request);
+    const sent = connection?.completed?.catch(() => {});
     const onLeft = () => port.note("request_left", id);
     signal.addEventListener("abort", onLeft);
     try {
       const address = connection?.remoteAddr.hostname ?? "";
-      const http2Port = sent && connection?.remoteAddr.port;
+      const clientPort = sent && connection?.remoteAddr.port;
       const head = {
         id,
         method,
         url,
         headers: [...request.headers],
         address,
-        http2Port,
-        hasBody: !!given,
-        isUnframed,
+        clientPort,
+        hasBody,
+        isUnframed: unframed !== undefined,
       };
       const answering = port.call<Answer>("request", head satisfies Question);
       if (signal.aborted) onLeft();
@@ -89,6 +96,7 @@ export function passRequests(
     } finally {
       signal.removeEventListener("abort", onLeft);
       bodies.forget(id);
+      unframedBodies.delete(id);
       sent?.then(() => port.note("response_sent", id));
     }
   };
@@ -108,7 +116,7 @@ export function answerRequests(port: Port, handle: Handler): void {
   });
   port.onClose(() => unsent.forEach((onSent) => onSent()));
   port.handle("request", async (question: Question): Promise<Answer> => {
-    const { id, method, url, headers, address, http2Port, hasBody, isUnframed } = question;
+    const { id, method, url, headers, address, clientPort, hasBody, isUnframed } = question;
     const left = new AbortController();
     inWork.set(id, left);
     try {
@@ -120,9 +128,14 @@ export function answerRequests(port: Port, handle: Handler): void {
       // The runtime would fold `..` in the one, and refuse some of the other.
       Object.defineProperties(request, { url: { value: url }, method: { value: method } });
       const response = await handle(request, {
-        remoteAddr: { hostname: address, port: http2Port },
-        isUnframed,
-        ...http2Port !== undefined &&
+        remoteAddr: { hostname: address, port: clientPort },
+        unframed: isUnframed
+          ? {
+            hasEnded: () => port.call("unframed", [id, "hasEnded"], asUrgent),
+            wasReset: () => port.call("unframed", [id, "wasReset"], asUrgent),
+          }
+          : undefined,
+        ...clientPort !== undefined &&
           { completed: new Promise<void>((onSent) => unsent.set(id, onSent)) },
       });
       const head = { status: response.status, headers: [...response.headers] };
@@ -137,7 +150,7 @@ export function answerRequests(port: Port, handle: Handler): void {
       // An answer in gzip may be large though it names no length.
       const isWhole = isWholeAnswer(response) && !response.headers.has("content-encoding");
       if (isWhole || response.body === null) return { ...head, body: await response.bytes() };
-      bodies.offer(id, response.body);
+      bodies.offer(id, response);
       return head;
     } finally {
       inWork.delete(id);
@@ -145,26 +158,9 @@ export function answerRequests(port: Port, handle: Handler): void {
   });
 }
 
-/** Returns the body to pass on: null if the request has none, and no header says so. */
-async function bodyOf(
-  request: Request,
-  { connection, requestCount }: { readonly connection?: Connection; requestCount(): number },
-): Promise<{ readonly body: ReadableStream<Bytes> | null; readonly isUnframed: boolean }> {
-  // No route takes a body with DELETE.
-  const isUnframed = connection !== undefined && request.method !== "DELETE" &&
-    !hasFraming((name) => request.headers.get(name));
-  if (!isUnframed || !await hasBodyEnded(request)) return { body: request.body, isUnframed };
-  const bytes = await request.bytes();
-  return bytes.length === 0 && !await wasReset(request, requestCount())
-    ? { body: null, isUnframed: false }
-    : { body: ReadableStream.from([bytes]), isUnframed };
-}
-
 interface OfferedBody {
-  readonly stream: ReadableStream<Bytes>;
+  readonly source: Pick<Body, "body">;
   reader?: ReadableStreamDefaultReader<Bytes>;
-  /** Tells whether the stream has ended before the body did. */
-  isCut?(): boolean | Promise<boolean>;
 }
 
 /** The bodies that one side of a port offers and takes, by the ids of their requests. */
@@ -179,8 +175,8 @@ class PortBodies {
     port.onClose(() => [...this.#offered.keys()].forEach((id) => this.#cancel(id)));
   }
 
-  offer(id: number, stream: ReadableStream<Bytes>, isCut?: OfferedBody["isCut"]): void {
-    this.#offered.set(id, { stream, isCut });
+  offer(id: number, source: OfferedBody["source"]): void {
+    this.#offered.set(id, { source });
     if (this.#port.isClosed) this.#cancel(id);
   }
 
@@ -205,8 +201,7 @@ class PortBodies {
     if (body === undefined) throw new Error("The body was interrupted");
     let piece: Bytes | undefined;
     try {
-      piece = (await (body.reader ??= body.stream.getReader()).read()).value;
-      if (piece === undefined && await body.isCut?.()) throw new Error("The body was interrupted");
+      piece = (await (body.reader ??= body.source.body?.getReader())?.read())?.value;
       return piece;
     } finally {
       if (piece === undefined) this.forget(id);
@@ -216,6 +211,6 @@ class PortBodies {
   #cancel(id: number): void {
     const body = this.#offered.get(id);
     this.forget(id);
-    (body?.reader ?? body?.stream)?.cancel().catch(() => undefined);
+    (body?.reader ?? body?.source.body)?.cancel().catch(() => undefined);
   }
 }

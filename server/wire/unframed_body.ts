@@ -12,37 +12,50 @@
  */
 import { nextSocketPoll } from "../../storage/env/mod.ts";
 
+/** The two questions about such a request, which may be on another thread. */
+export interface UnframedBody {
+  /** Makes the first access to the body, and returns whether it had ended by then. */
+  hasEnded(): Promise<boolean>;
+  /**
+   * Returns whether the request was reset, once its body has been read. This catches a reset that the runtime had
+   * received but not yet acted on in `hasEnded`, and one that follows a complete message. It is no proof of the opposite.
+   */
+  wasReset(): Promise<boolean>;
+}
+
 /** The runtime completes at most 128 operations between two polls of its sockets. Both have a safety factor of two. */
 const pollCountMin = 4;
 const requestsPerPoll = 64;
 
-/** Returns whether the headers of a request let the runtime, or the reader, detect a body that ends early. */
-export function hasFraming(header: (name: string) => string | null): boolean {
-  return header("content-length") !== null || header("transfer-encoding") !== null;
-}
-
-/** Makes the first access to the body, and returns whether it had ended by then. */
-export async function hasBodyEnded(request: Request): Promise<boolean> {
-  // A signal that is created after the reset never aborts.
-  void request.signal;
-  // A reset that arrives with the headers takes effect only after the runtime's call of the handler has returned.
-  await nextSocketPoll();
-  try {
-    request.body?.getReader({ mode: "byob" }).releaseLock();
-    return request.body === null;
-  } catch {
-    return true;
-  }
-}
-
 /**
- * Returns whether a request was reset, once its body has been read. This catches a reset that the runtime had received
- * but not yet acted on in `hasBodyEnded`, and one that follows a complete message. It is no proof of the opposite.
+ * Returns undefined if the request is not from `Deno.serve`, or its headers show where its body ends.
  *
- * @param requestCount The requests in progress on this thread, whose operations may complete first.
+ * @param options.requestCount The requests in progress on this thread, whose operations may complete first.
  */
-export async function wasReset({ signal }: Request, requestCount: number): Promise<boolean> {
-  const pollCount = pollCountMin + Math.floor(requestCount / requestsPerPoll);
-  for (let count = 0; count < pollCount && !signal.aborted; count++) await nextSocketPoll();
-  return signal.aborted;
+export function unframedBodyOf(
+  request: Request,
+  { connection, requestCount }: { readonly connection?: object; requestCount(): number },
+): UnframedBody | undefined {
+  if (connection === undefined || !("completed" in connection)) return undefined;
+  const { headers } = request;
+  if (headers.has("content-length") || headers.has("transfer-encoding")) return undefined;
+  // A signal that is created after the reset never aborts.
+  const { signal } = request;
+  return {
+    async hasEnded(): Promise<boolean> {
+      // A reset that arrives with the headers takes effect only after the runtime's call of the handler has returned.
+      await nextSocketPoll();
+      try {
+        request.body?.getReader({ mode: "byob" }).releaseLock();
+        return request.body === null;
+      } catch {
+        return true;
+      }
+    },
+    async wasReset(): Promise<boolean> {
+      const pollCount = pollCountMin + Math.floor(requestCount() / requestsPerPoll);
+      for (let count = 0; count < pollCount && !signal.aborted; count++) await nextSocketPoll();
+      return signal.aborted;
+    },
+  };
 }

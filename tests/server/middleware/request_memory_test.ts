@@ -134,7 +134,8 @@ Deno.test(
     const { promise: completed, resolve } = Promise.withResolvers<void>();
     const get = async (port: number): Promise<Response> => {
       const connection = { remoteAddr: { hostname: "127.0.0.1", port }, completed };
-      return await h.server.serve(route, new Request(`http://localhost${path}`), connection);
+      const request = new Request(`http://localhost${path}`, { headers: { host: "localhost" } });
+      return await h.server.serve(route, request, connection);
     };
     await (await get(1)).bytes();
     equal((await afterWaiting(h, get(1))).status, 429);

@@ -19,7 +19,7 @@ async function overHttp2(h: Harness, port: number, method: string, path: string)
   const completed = new Promise<void>((resolve) =>
     h.closing.signal.addEventListener("abort", () => resolve())
   );
-  const connection = { remoteAddr, completed };
+  const connection = { remoteAddr, completed, isHttp2: true };
   return await h.handle(new Request(`http://127.0.0.1${path}`, { method }), connection);
 }
 
