@@ -48,7 +48,7 @@ export function isSpillDue(tree: Tree, flushLane: WorkLane): boolean {
 
 /** See `Engine.spill`. */
 export async function spill(tree: Tree, flushLane: WorkLane): Promise<void> {
-  const { memtables, lifecycle } = tree;
+  const { files, memtables, lifecycle } = tree;
   const request = memtables.requestSpill();
   flushLane.wake();
   flushLane.retry();
@@ -56,7 +56,9 @@ export async function spill(tree: Tree, flushLane: WorkLane): Promise<void> {
     const { failure, isBusy } = flushLane;
     if (failure !== undefined && !isBusy) {
       memtables.cancelSpill();
-      if (mayStayInMemory(tree)) return;
+      // The log still has the entry, so applying it again replaces a damaged staged table.
+      const isDamaged = files.staged.some(({ damagedBlocks }) => damagedBlocks.size > 0);
+      if (!isDamaged && mayStayInMemory(tree)) return;
       throw repeated(failure);
     }
     await lifecycle.progress;
@@ -95,14 +97,15 @@ async function spillActive(tree: Tree): Promise<boolean> {
   const earlierNumber = files.reserveTableNumbers(2);
   const merged = files.staged.slice(0, mergedCountOf(tree));
   using _held = files.readable.hold();
-  const own = await writeTable(
+  const writing = writeTable(
     tree,
     withTables(memtable.cursor({ from: committedCount }), merged),
     {
       tableNumber: earlierNumber + 1,
       sizeBytes: merged.reduce((sum, { meta }) => sum + meta.sizeBytes, memtable.sizeBytes),
     },
-  ).then((meta) => readingBack(files.openUnlisted(meta)));
+  );
+  const own = await readingBack(writing.then((meta) => files.openUnlisted(meta)));
   let isStaged = false;
   const stage = (): void => {
     if (isRolledBack()) return;

@@ -337,3 +337,28 @@ Deno.test("On a full disk an entry stays in memory up to a bound, and beyond it 
   ok(follower.peakBytes < 140 * mebibyte, `${follower.peakBytes} bytes`);
   deepEqual([follower.replica.appliedIndex, follower.digest], [2, before]);
 });
+
+Deno.test("A damaged staged table rolls its entry back, and flushes go on", async () => {
+  const text = "x".repeat(valueBytes);
+  const log = logOf(Array.from({ length: 30 }, (_, at) => ({ command: putJson(`b/${at}`, text) })));
+  await using whole = await Follower.open();
+  whole.replica.apply(log[0]);
+
+  await using follower = await Follower.open();
+  const slices = follower.slicesOf(log[0]);
+  while (follower.unlistedCount === 0) await slices.next().value;
+  const [{ name }] = follower.disk.list(directory).filter(({ name }) => name.endsWith(".sst"));
+  const file = follower.disk.open(`${directory}/${name}`, "modify");
+  file.writeSync(new Uint8Array(8).fill(7), 40);
+  file.close();
+  await rejects(async () => {
+    for (const wait of slices) await wait;
+  }, { code: "io" });
+  deepEqual([follower.replica.appliedIndex, follower.engine.damage], [0, undefined]);
+
+  while (follower.engine.failure !== undefined) await new SystemClock().sleep(10);
+  await follower.apply(log[0]);
+  await follower.engine.flush();
+  deepEqual((await follower.engine.check()).problems, []);
+  equal(follower.digest, whole.digest);
+});
