@@ -61,7 +61,12 @@ export interface Footprint {
   readonly past?: { readonly key: string; readonly version: number };
   /** Set for a batch command: its operations, with their positions in the request. */
   readonly operations?: readonly { readonly index: number; readonly touched: Footprint }[];
+  /** The size of the stored values that the last probe found, if they are large. Only a hint: they may change. */
+  storedBytes?: number;
 }
+
+/** Smaller values are bounded by the number of reads in an entry. */
+const notedBytesMin = 4_096;
 
 /** Keys that a probe reads without a pause, each with a value of any size. */
 const smallKeyCountMax = 8;
@@ -106,6 +111,7 @@ export function requestKeysOf(
  * after every restart. Met here, in front of the log, the damage fails this one request only. The same holds for a
  * value that a later version has written.
  *
+ * @returns The size of the values of `reads` and `past`.
  * @throws {StorageError} `corruption`, `io`. @throws {UnknownFormatError}
  * @throws {ShardError} `version_to_come` if the past value is one of the future.
  */
@@ -119,13 +125,15 @@ export function probe(
     /** A key under an index is read before it is written. */
     readonly catalog?: Catalog;
   },
-): void {
+): number {
   const { request, store, version, catalog = emptyCatalog } = options;
+  let sizeBytes = 0;
   const { reads, range, past, isDeclaration } = footprint;
   for (const treeKey of requestKeysOf(footprint, request)) store.get(treeKey, version);
   for (const key of reads) {
     const found = store.get(treeKeyOf(key), version);
     if (found !== undefined) valueBodyStart(found.bytes, 0, found.bytes.length);
+    sizeBytes += found?.bytes.length ?? 0;
   }
   for (const name of footprint.claims ?? noKeys) store.get(claimSpace + name, version);
   for (const entry of footprint.entries ?? noKeys) store.get(entry, version);
@@ -137,7 +145,7 @@ export function probe(
   }
   const links = linksOf(catalog);
   if (links !== undefined) probeRecords(writes, footprint, { store, links, version });
-  if (past !== undefined) probePast(past, store, version);
+  return past === undefined ? sizeBytes : sizeBytes + probePast(past, store, version);
 }
 
 /** A replica, as a command reads ahead in it. */
@@ -154,11 +162,13 @@ interface ProbeTarget {
   readonly replica: ProbedReplica;
   readonly request: RequestIdentity | undefined;
   readonly clock: Pick<Clock, "monotonicMs" | "yield">;
+  /** Receives `storedBytes`; by default the footprint that is probed. */
+  readonly noted?: Footprint;
 }
 
 /**
  * As `probe`, without holding up the thread. Returns a promise only if it has to pause or to wait for the disk,
- * which it never does for a single cached key.
+ * which it never does for a single cached key. Sets `storedBytes`.
  */
 export function probeInSlices(footprint: Footprint, target: ProbeTarget): void | Promise<void> {
   const { reads, writes, range, isDeclaration, past } = footprint;
@@ -171,7 +181,7 @@ export function probeInSlices(footprint: Footprint, target: ProbeTarget): void |
   if (isBlind && !isLarge && footprint.claims === undefined) return;
   return isLarge || (!isBlind && replica.readPolicy?.isSlow === true)
     ? runLoadSteps(probeInSteps(footprint, target), clock)
-    : probeNow(footprint, replica, request);
+    : noteStored(target.noted ?? footprint, probeNow(footprint, replica, request));
 }
 
 /** Probes each key of a footprint separately, so that their blocks load in parallel. Leaves out `past`. */
@@ -187,10 +197,18 @@ export function* probeKeys(
     isPlain,
     checkedRanges,
   }: Footprint,
-  { replica, task }: { readonly replica: ProbedReplica; readonly task: ReadTask },
+  { replica, task, onValue }: {
+    readonly replica: ProbedReplica;
+    readonly task: ReadTask;
+    onValue?(sizeBytes: number): void;
+  },
 ): LoadSteps {
   const { store, newestVersion: version, catalog } = replica;
-  const add = (part: Footprint) => task.enqueue(() => probeNow(part, replica));
+  const add = (part: Footprint) =>
+    task.enqueue(() => {
+      const sizeBytes = probeNow(part, replica);
+      onValue?.(sizeBytes);
+    });
   const found = range === undefined || isDeclaration
     ? noKeys
     : yield* task.scan(liveKeysOf(range, { store, version, task }));
@@ -219,23 +237,33 @@ function readsBeforeWriting(catalog: Catalog): boolean {
   return catalog.indexes.length > 0 || linksOf(catalog) !== undefined;
 }
 
-function probeNow(footprint: Footprint, replica: ProbedReplica, request?: RequestIdentity): void {
+function probeNow(footprint: Footprint, replica: ProbedReplica, request?: RequestIdentity): number {
   const { store, newestVersion: version, catalog } = replica;
-  probe(footprint, { request, store, version, catalog });
+  return probe(footprint, { request, store, version, catalog });
 }
 
-function* probeInSteps(footprint: Footprint, { replica, request }: ProbeTarget): LoadSteps {
+function noteStored(footprint: Footprint, sizeBytes: number): void {
+  if (sizeBytes >= notedBytesMin) footprint.storedBytes = sizeBytes;
+}
+
+function* probeInSteps(
+  footprint: Footprint,
+  { replica, request, noted = footprint }: ProbeTarget,
+): LoadSteps {
   using task = new ReadTask();
   const { store } = replica;
   const { past } = footprint;
+  let storedBytes = 0;
+  const onValue = (sizeBytes: number): void => void (storedBytes += sizeBytes);
   for (const treeKey of requestKeysOf(footprint, request)) {
     yield* task.enqueue(() => store.get(treeKey, replica.newestVersion));
   }
   if (past !== undefined) {
-    yield* task.enqueue(() => probePast(past, store, replica.newestVersion));
+    yield* task.enqueue(() => onValue(probePast(past, store, replica.newestVersion)));
   }
-  yield* probeKeys(footprint, { replica, task });
+  yield* probeKeys(footprint, { replica, task, onValue });
   yield* task.flush();
+  noteStored(noted, storedBytes);
 }
 
 function probeRecords(
@@ -283,7 +311,7 @@ function probePast(
   past: Required<Footprint>["past"],
   store: ReadStore,
   newestVersion: number,
-): void {
+): number {
   if (past.version > newestVersion) {
     throw new ShardError(
       "version_to_come",
@@ -293,8 +321,10 @@ function probePast(
   try {
     const bytes = store.get(treeKeyOf(past.key), past.version)?.bytes;
     if (bytes !== undefined) valueBodyStart(bytes, 0, bytes.length);
+    return bytes?.length ?? 0;
   } catch (error) {
     // Applying reports that as a result.
     if (!(error instanceof StorageError && error.code === "version_vacuumed")) throw error;
+    return 0;
   }
 }

@@ -23,6 +23,11 @@ export interface LogAppenderConfig {
 
 /** The most keys that the commands of one entry read, unless it has only one. Replicas pin their blocks. */
 const readCountMax = 4_096;
+/**
+ * The most bytes of stored values that they read, and so may rewrite. This lets clients get their results one after
+ * another. Memory does not depend on it (`entry_slices.ts`).
+ */
+const storedBytesMax = 16 * 1_048_576;
 
 /** Appends commands to the Raft log of one shard. */
 export class LogAppender {
@@ -51,7 +56,13 @@ export class LogAppender {
   /** Returns the part of an entry that a command takes by its work. */
   shareOf({ touched }: Proposal): number {
     const { catalog } = this.#config.replica;
-    return Math.max(entryShareOf(catalog, touched), touched.reads.length / readCountMax);
+    // A batch command with more than a whole share would be taken apart, which does not make it less work.
+    const storedShare = Math.min(1, (touched.storedBytes ?? 0) / storedBytesMax);
+    return Math.max(
+      entryShareOf(catalog, touched),
+      touched.reads.length / readCountMax,
+      storedShare,
+    );
   }
 
   /** Returns an empty chain, to be passed to `append`. */

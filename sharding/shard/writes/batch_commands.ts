@@ -98,7 +98,12 @@ export class BatchSubmitter {
       encode: (out) => encodeCommand(out, batch, { request, roles, valueSizeBytesMax, rules }),
       touched,
       probe: (replica, clock) =>
-        probeInSlices(countedFootprint(touched, { rules }), { request, replica, clock }),
+        probeInSlices(countedFootprint(touched, { rules }), {
+          request,
+          replica,
+          clock,
+          noted: touched,
+        }),
       isRemembered: request !== undefined,
       onDoubt,
     };

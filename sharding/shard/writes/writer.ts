@@ -266,7 +266,12 @@ export class CommandWriter {
       encode: (out) => encodeCommand(out, command, context),
       touched,
       probe: (replica, clock) =>
-        probeInSlices(countedFootprint(touched, context), { request, replica, clock }),
+        probeInSlices(countedFootprint(touched, context), {
+          request,
+          replica,
+          clock,
+          noted: touched,
+        }),
       reach: past === undefined ? undefined : () => {
         const freshness = { kind: "linearizable", sessionVersion: past.version } as const;
         return gate.version({ deadlineMs, freshness }, past.key);

@@ -7,11 +7,13 @@ import { deepEqual, ok } from "node:assert/strict";
 import type { Node } from "../../../server/node/node.ts";
 import { groupDirectory } from "../../../sharding/cluster/directory/data_folder.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
+import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
 import type { Scenario } from "./enumerator.ts";
 import type { Machine } from "./machine.ts";
 import { checkNode, deadline, openNode, type WriteFacts, writeThrough } from "./nodes.ts";
 
 const layout = { shardCount: 2 };
+const spilledKeys = Array.from({ length: 50 }, (_, at) => `k${at}`);
 
 /** Creates a node with two shards, commits across them, flushes, compacts and replaces the Raft log. */
 export const nodeLife: Scenario<WriteFacts> = {
@@ -64,6 +66,41 @@ export const leftovers: Scenario<WriteFacts> = {
         .map(({ name }) => `${directory}/${name}`)
     );
     deepEqual(paths.filter((path) => (machine.disk.stat?.(path)?.sizeBytes ?? 0) >= 1_048_576), []);
+  },
+};
+
+/** A small transaction appends to values that fill several memtables, so that its entry spills. */
+export const spill: Scenario<{ isAcknowledged: boolean }> = {
+  async prepare(machine) {
+    const node = await openNode(machine);
+    for (const key of spilledKeys) {
+      await node.database.run(putText(key, "x".repeat(1_000)), deadline(machine));
+    }
+    await node.close();
+    return { isAcknowledged: false };
+  },
+  async run(machine, facts) {
+    const node = await machine.step(() => openNode(machine));
+    const value = { bytes: Uint8Array.of(33), contentType: "text/plain" };
+    const mutations = spilledKeys.map((key) => ({ op: "append", key, value } as const));
+    await machine.step(() => node.database.run(putText("earlier", ""), deadline(machine)));
+    await machine.step(async () => {
+      const options = { ...deadline(machine), request: identity(1, 0) };
+      const { outcome } = await node.database.run(transaction({ mutations }), options);
+      facts.isAcknowledged = outcome === "committed";
+    });
+    await machine.step(() => node.flush());
+    await machine.step(() => node.close());
+  },
+  async checkDisk(machine, { isAcknowledged }) {
+    const node = await openNode(machine);
+    const { entries } = await node.database.scan({ start: "k" }, {
+      ...deadline(machine),
+      limit: 100,
+    });
+    const sizeBytes = isAcknowledged || entries[0].bytes.length > 1_000 ? 1_001 : 1_000;
+    deepEqual(entries.map(({ bytes }) => bytes.length), spilledKeys.map(() => sizeBytes));
+    deepEqual((await node.check()).problems, []);
   },
 };
 

@@ -10,7 +10,7 @@ import {
   timelineExpiry,
 } from "./archive_scenarios.ts";
 import { Enumerator, type Failure, type Scenario } from "./enumerator.ts";
-import { leftovers, nodeLife, raftSnapshot } from "./node_scenarios.ts";
+import { leftovers, nodeLife, raftSnapshot, spill } from "./node_scenarios.ts";
 import { compaction, flush, folderStore, raftLog, snapshot } from "./storage_scenarios.ts";
 
 const components: Readonly<Record<string, Scenario>> = {
@@ -22,6 +22,7 @@ const nodes: Readonly<Record<string, Scenario>> = {
   nodeLife,
   leftovers,
   raftSnapshot,
+  spill,
   baseBackup,
   restore,
 };

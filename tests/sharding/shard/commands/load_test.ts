@@ -46,8 +46,11 @@ Deno.test("The deletion of a range with too many entries tells how many keys may
   equal(shard.run({ ...command, range: { end: keys[2] } })[0].outcome, "committed");
 });
 
-Deno.test("A leader spreads writes under many indexes over entries of the log", async () => {
-  await using cluster = await loneNode();
+Deno.test("A leader spreads writes under many indexes, and rewrites of large values, over entries of the log", async () => {
+  await using cluster = await loneNode(1, {
+    segmentSizeBytes: 1_048_576,
+    memtableSizeBytesMax: 8 * 1_048_576,
+  });
   await createIndexes(cluster, "c/", ...fields.slice(0, 32));
   const { node, scheduler, soon } = cluster.member();
   const entryCountOf = async (commands: readonly Command[]) => {
@@ -70,4 +73,9 @@ Deno.test("A leader spreads writes under many indexes over entries of the log", 
   equal(await entryCountOf([...deletions("d/"), ...ranges("d/")]), 1);
   equal(await entryCountOf(deletions("c/")), 3);
   equal(await entryCountOf(ranges("c/")), 2);
+  const value = { bytes: new Uint8Array(1_000_000), contentType: "text/plain" };
+  await entryCountOf([{ kind: "put", key: "large", value }]);
+  const mutations = [{ op: "touch", key: "large", ttlMicros: 1e9 }] as const;
+  const touch = { kind: "transaction", checks: [], reads: [], mutations } as const;
+  equal(await entryCountOf(Array(40).fill(touch)), 3);
 });
