@@ -307,7 +307,7 @@ function workOpener(
       fence: replica.isShared ? () => fenceOf(machine.state, { clusterId, groupId }) : undefined,
       recoveredVersion: () => knownRecoveredVersion({ machine, time: given.time }),
       database,
-      leases: { counts: leases.counts },
+      leases: { counts: leases.counts, mark: given.mark },
       watches: router.changeListenerFor(replica),
       successor: () => replica.isServing || shards.get(groupId) !== undefined ? undefined : router,
       onFilled: () => shards.look(),

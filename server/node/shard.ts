@@ -40,8 +40,7 @@ import { ContentExchange } from "./content_exchange.ts";
 import type { NodeOptions } from "./options.ts";
 import { Repair } from "./repair.ts";
 import { ExpiryMeter } from "../../sharding/shard/replica/expiry_meter.ts";
-import { LeaseKeeper } from "../../sharding/shard/leases/keeper.ts";
-import type { ReaperConfig } from "../../sharding/shard/leases/reaper.ts";
+import { LeaseKeeper, type LeaseKeeperConfig } from "../../sharding/shard/leases/keeper.ts";
 
 /** The data of one shard. */
 export interface ShardTree {
@@ -91,7 +90,7 @@ export interface ShardConfig {
   recoveredVersion?(): number;
   /** All shards, for the work on unique indexes. */
   readonly database: Pick<Database, "catalog" | "getMany" | "run">;
-  readonly leases: Pick<ReaperConfig, "counts">;
+  readonly leases: Pick<LeaseKeeperConfig, "counts" | "mark">;
   /** Returns the way to all shards once others have taken the place of this one; undefined until then. */
   successor(): Pick<Router, "leader" | "gate"> | undefined;
   /** Called when a shard that does not serve here may have become whole. */

@@ -57,6 +57,7 @@ import { checkMembersTable, writeMembersTable } from "./bootstrap.ts";
 import { serveJoins } from "./joins.ts";
 import { EventRecorder } from "./events.ts";
 import { preview } from "./preview.ts";
+import { dailyCountOf, undoEventsPerDayMax } from "../../../sharding/cluster/state/event_limit.ts";
 import { ClusterStatus } from "./status.ts";
 import { StopGuard } from "./stop_guard.ts";
 
@@ -301,10 +302,17 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     return calls.atLeader(call, { deadlineMs, effect: "once" });
   }
 
-  async recordUndo(reason: string, options: Deadline): Promise<void> {
-    const node = this.#parts.identity.nodeName;
+  async recordUndo(
+    reason: string,
+    { isLimited, ...options }: Deadline & { readonly isLimited: boolean },
+  ): Promise<boolean> {
+    const { identity: { nodeName: node }, machine, mark } = this.#parts;
+    // This saves an entry. Only the log can decide among concurrent requests.
+    const count = dailyCountOf(machine.state.events, "undo", this.nowMicros());
+    if (isLimited && count >= undoEventsPerDayMax) return false;
     const event = { kind: "undo", node, groupId: 0, term: 0, reason } as const;
-    await this.propose({ kind: "event", event }, options);
+    const limit = isLimited && mark.version >= 20 && { dailyCountMax: undoEventsPerDayMax };
+    return (await this.propose({ kind: "event", event, ...limit }, options)).isDone;
   }
 
   /** Writes damage of this node's data into the events. */

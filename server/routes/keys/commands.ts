@@ -238,6 +238,8 @@ function refusalByState(
     linked: `Cannot create the index or partitioning rule: the prefix ${shown} is linked`,
     indexed_unique: `Cannot create the link: the prefix ${shown} has a unique index`,
     partitioned: `Cannot create the link: the prefix ${shown} has partitions`,
+    too_many_leases: "Cannot grant a lease: the shard has too many",
+    share_exceeded: "Cannot grant a lease: the tenant has its share",
   }[reason];
   return new RequestError("refused", message, { reason });
 }

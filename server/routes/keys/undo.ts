@@ -37,9 +37,6 @@ import { uniqueConflictsRoute } from "./unique_conflicts.ts";
 const writeCountMax = 2_000;
 const pageSizeBytesMax = 4 * 1_048_576;
 const examinedChangeCountMax = 10_000;
-/** The cluster keeps 1,000 events, which an application's token must not be able to displace. */
-const limitedEventsPerDayMax = 100;
-const dayMicros = 86_400_000_000;
 
 const valueSchema = objectSchema("PastValue", {
   versionstamp,
@@ -192,13 +189,10 @@ export const undoRoutes = tagged("Backup", [
       const range = readRange(query);
       caller.rights.checkRange("write", range);
       const { summary } = readFields(eventFields, (await exchange.readMessage()).value);
-      const dayAgo = cluster.nowMicros() - dayMicros;
-      const recent = cluster.events({ limit: Infinity })
-        .filter(({ kind, atMicros }) => kind === "undo" && atMicros > dayAgo);
-      const recorded = caller.rights.isAll || recent.length < limitedEventsPerDayMax;
       const by = caller.id === "" ? "" : ` with token ${caller.made?.name ?? caller.id}`;
       const reason = `undo of ${keyShown((range.start ?? "").slice(0, 200))}${by} ${summary}`;
-      if (recorded) await cluster.recordUndo(reason, { deadlineMs });
+      const isLimited = !caller.rights.isAll;
+      const recorded = await cluster.recordUndo(reason, { deadlineMs, isLimited });
       return exchange.answerObject({ recorded });
     },
   }),

@@ -458,8 +458,15 @@ export interface ClusterAdmin {
   members(): readonly Member[];
   /** Returns events after a sequence number, oldest first. */
   events(options: { readonly limit: number; readonly after?: number }): readonly ClusterEvent[];
-  /** Adds an `undo` event. @throws {ShardError} `no_leader`, `outcome_unknown`. */
-  recordUndo(reason: string, options: { readonly deadlineMs: number }): Promise<void>;
+  /**
+   * Adds an `undo` event. Returns false if it is limited, and the daily limit is reached.
+   *
+   * @throws {ShardError} `no_leader`, `outcome_unknown`.
+   */
+  recordUndo(
+    reason: string,
+    options: { readonly deadlineMs: number; readonly isLimited: boolean },
+  ): Promise<boolean>;
   /** Returns the members that lack a vote, without asking other nodes. */
   nonVoters(): NonVoters;
   /** Predicts the outcome of a command from what this node knows. Changes nothing. */

@@ -20,6 +20,7 @@ import {
   nothingImported,
   withImport,
 } from "./imported_configuration.ts";
+import { dailyCountOf } from "./event_limit.ts";
 import { isThread, membersCalled } from "./machines.ts";
 import {
   type AdminOutcome,
@@ -175,7 +176,12 @@ export type MetaCommand =
   | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> }
   /** Known since version 16. */
   | { readonly kind: "leaders"; readonly choice: LeaderChoice; readonly reason: string }
-  | { readonly kind: "event"; readonly event: EventText }
+  | {
+    readonly kind: "event";
+    readonly event: EventText;
+    /** Refuses the event if the last day has this many of its kind. Known since version 20. */
+    readonly dailyCountMax?: number;
+  }
   /** Lets the leader give versions up to `end`. */
   | { readonly kind: "window"; readonly end: number }
   /** Known since version 5 of the peers' protocol: older programs stop before it. */
@@ -351,8 +357,13 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return announce(state, command);
     case "expect":
       return expect(state, command, atMicros);
-    case "event":
-      return done(withEvent(state, command.event, atMicros));
+    case "event": {
+      const { event, dailyCountMax = Infinity } = command;
+      if (dailyCountOf(state.events, event.kind, atMicros) >= dailyCountMax) {
+        refused("too_many_events", `The limit of ${dailyCountMax} such events a day is reached`);
+      }
+      return done(withEvent(state, event, atMicros));
+    }
     case "window":
       return done({ ...state, windowEnd: Math.max(state.windowEnd, command.end) });
     case "archive": {

@@ -45,6 +45,7 @@ import { type AppliedChange, Commit } from "./commit.ts";
 import { entryHeaderSizeBytes } from "./entry_header.ts";
 import { type Following, isFollowing } from "./following.ts";
 import { firstKey, hasKeys } from "./footprint.ts";
+import { LeaseTally } from "./lease_tally.ts";
 import { Locks } from "./locks.ts";
 import type { ReplicaStore } from "../model/replica_store.ts";
 import { type RequestIdentity, RequestMemory, requestTreeKey } from "../model/request_memory.ts";
@@ -106,6 +107,7 @@ export class Applier {
     this.#store = store;
     this.#commit = new Commit(store, this.#changes, this.locks);
     this.#commit.isShared = isShared;
+    this.#commit.leaseTally = new LeaseTally(store);
   }
 
   /** Counts since the start. */
@@ -116,6 +118,11 @@ export class Applier {
   /** The version of the command, or the operation of a batch, that is being applied. */
   get version(): number {
     return this.#commit.version;
+  }
+
+  /** Forgets what it has derived from the tree, which a snapshot has replaced. */
+  restored(): void {
+    this.#commit.leaseTally?.forget();
   }
 
   /** Frees the changes that the current entry has collected, and collects no more. */
@@ -171,7 +178,10 @@ export class Applier {
     try {
       results = yield* this.#applyCommands(payload, base, options.wantsResults !== false);
     } finally {
-      if (results === undefined) this.#changes.discard();
+      if (results === undefined) {
+        this.#changes.discard();
+        commit.leaseTally?.forget();
+      }
       this.locks.endEntry();
     }
     for (const name of this.#counted) this.#counts[name]++;
@@ -232,6 +242,8 @@ export class Applier {
     commit.request = request;
     this.#counted.push("part" in command && hasOnlyClaims(command.part) ? "claim" : command.kind);
     if (command.kind === "batch") return this.#applyBatch(command);
+    // These copy entries of other trees as they are.
+    if (command.kind === "import" || command.kind === "reshard") commit.leaseTally?.forget();
     if (commit.lifecycle.cededAt > 0 && !commandPolicyOf(command).runsWhenCeded) {
       return { outcome: "blocked" };
     }

@@ -18,9 +18,10 @@
  * The **key of a lease** (`leaseKeyOf`) has no value. It only routes and locks.
  *
  * ```
- * after the key:  u8 action | varint length, lease | varint length, UTF-8 token | varint TTL in ms
+ * after the key:  u8 action, + 128 with a limit | varint length, lease | varint length, UTF-8 token | varint TTL in ms
  *                 | varint count: varint length, key | attach: varint KiB for each key
  *                 | grant, grant_id: varint length, UTF-8 tenant | require, expect: condition
+ *                 | with a limit (since peer protocol 20): varint most leases | u8 1 if tenants share a reserve
  * ```
  *
  * @module
@@ -28,6 +29,7 @@
 import {
   ByteReader,
   type ByteWriter,
+  fitsReserve,
   type Steps,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
@@ -56,6 +58,7 @@ import { leaseOf } from "../model/value.ts";
 import type { Commit } from "./commit.ts";
 import { liveTreeKeys, noKeys, skippedPerStep } from "./footprint.ts";
 import { type Condition, decodeCondition, encodeCondition, isMet, unmetCondition } from "./kind.ts";
+import type { LeaseUse } from "./lease_tally.ts";
 
 // On disk: the place in the list is the code; never renumber.
 const actions = [
@@ -71,6 +74,15 @@ const actions = [
   "expect",
 ] as const;
 
+const flagLimit = 0x80;
+
+/** The number of leases at which a shard refuses a grant. */
+export interface GrantLimit {
+  readonly countMax: number;
+  /** Set if there are several tenants, which then have a reserve beyond the limit. */
+  readonly isShared: boolean;
+}
+
 /** One change of a lease. A transaction changes the record of a lease at most once. */
 export interface LeaseMutation {
   readonly op: "lease";
@@ -84,6 +96,8 @@ export interface LeaseMutation {
   readonly ttlMs?: number;
   /** Of the grants. */
   readonly tenant?: string;
+  /** Of the grants, from peer protocol 20 on. */
+  readonly limit?: GrantLimit;
   /** Of `attach` and `detach`, each once. */
   readonly keys?: readonly string[];
   /** Of `attach`: the size of the value of each key. */
@@ -112,8 +126,8 @@ export function onLease(fields: Omit<LeaseMutation, "op" | "key">): LeaseMutatio
 
 /** Appends what follows the key. */
 export function encodeLeaseMutation(out: ByteWriter, mutation: LeaseMutation): void {
-  const { action, lease, token = "", ttlMs = 0, keys = noKeys, condition } = mutation;
-  out.u8(actions.indexOf(action));
+  const { action, lease, token = "", ttlMs = 0, keys = noKeys, condition, limit } = mutation;
+  out.u8(actions.indexOf(action) | (limit === undefined ? 0 : flagLimit));
   out.latin1Prefixed(lease);
   out.bytesPrefixed(token === "" ? noBytes : new TextEncoder().encode(token));
   out.varint(ttlMs);
@@ -121,12 +135,15 @@ export function encodeLeaseMutation(out: ByteWriter, mutation: LeaseMutation): v
   if (action === "attach") keys.forEach((_, at) => out.varint(mutation.sizesKib?.[at] ?? 0));
   if (isGrant(action)) out.bytesPrefixed(new TextEncoder().encode(mutation.tenant));
   encodeCondition(out, condition);
+  if (limit === undefined) return;
+  out.varint(limit.countMax);
+  out.u8(limit.isShared ? 1 : 0);
 }
 
 /** Reads what follows the key. @throws {MalformedBytesError} */
 export function decodeLeaseMutation(reader: ByteReader, key: string): LeaseMutation {
   const code = reader.u8();
-  const action = actions.at(code);
+  const action = actions.at(code & ~flagLimit);
   if (action === undefined) {
     throw new UnknownFormatError(`A lease has action ${code}, which requires a newer release`);
   }
@@ -140,7 +157,31 @@ export function decodeLeaseMutation(reader: ByteReader, key: string): LeaseMutat
   const condition = action === "require" || action === "expect"
     ? decodeCondition(reader)
     : undefined;
-  return { op: "lease", key, action, lease, token, ttlMs, tenant, keys, sizesKib, condition };
+  const limited = code >= flagLimit &&
+    { limit: { countMax: reader.varint(), isShared: reader.u8() === 1 } };
+  return {
+    op: "lease",
+    key,
+    action,
+    lease,
+    token,
+    ttlMs,
+    tenant,
+    keys,
+    sizesKib,
+    condition,
+    ...limited,
+  };
+}
+
+/** Returns why a shard has no room for another lease of a tenant; undefined if it has. */
+export function grantRefusal(
+  { countMax: limit, isShared }: GrantLimit,
+  use: LeaseUse,
+): "too_many_leases" | "share_exceeded" | undefined {
+  if (use.usedCount < limit) return undefined;
+  if (!isShared) return "too_many_leases";
+  return fitsReserve({ limit, ...use }) ? undefined : "share_exceeded";
 }
 
 /** Tells whether a mutation only helps to delete keys. A full disk lets it pass. */
@@ -215,6 +256,10 @@ function* writesOf(mutation: LeaseMutation, commit: Commit): Steps<LeaseWrite[] 
   const found = action === "grant" ? undefined : store.get(entry, version);
   if (isGrant(action)) {
     if (found !== undefined) return refused("lease_exists", lease);
+    const { limit } = mutation;
+    const use = limit && commit.leaseTally && (yield* commit.leaseTally.useOf(tenant, version));
+    const reason = limit && use && grantRefusal(limit, use);
+    if (reason !== undefined) return { outcome: "refused", reason, key: "" };
     const empty = { memberCount: 0, memberSizeBytes: 0, valueSizeKib: 0 };
     const record = { ttlMs, owner: token, tenant, isClosed: false, ...empty };
     return [recordWrite(action === "grant" ? leaseIdOf(lease, version) : lease, record)];

@@ -7,9 +7,9 @@
  * @module
  */
 import { ConsensusError } from "../../../consensus/mod.ts";
-import { fitsReserve, type JobState, type Timer, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type JobState, type Timer, withTimeLimit } from "../../../storage/env/mod.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
-import { onLease } from "../commands/lease_mutation.ts";
+import { grantRefusal, onLease } from "../commands/lease_mutation.ts";
 import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
 import { ShardError } from "../model/errors.ts";
 import { resharding } from "../model/failures.ts";
@@ -28,7 +28,10 @@ import { tickMs } from "./timers.ts";
 import { Handover, type HandoverConfig } from "./handover.ts";
 
 /** Dependencies of a {@linkcode LeaseKeeper}. */
-export type LeaseKeeperConfig = ReaperConfig & HandoverConfig;
+export type LeaseKeeperConfig = ReaperConfig & HandoverConfig & {
+  /** The cluster version. */
+  readonly mark: { readonly version: number };
+};
 
 /** The call to the leader of a lease's shard. */
 export const leaseCall: CallKind<LeaseRequest, LeaseResult> = {
@@ -162,17 +165,17 @@ export class LeaseKeeper {
     reaper: Reaper,
     deadlineMs: number,
   ): Promise<LeaseResult> {
-    const limit = leaseLimits.leaseCountMax;
-    const usedCount = reaper.leases.size;
-    if (usedCount >= limit) {
-      if (!isShared) return { outcome: "too_many_leases" };
-      const ownCount = reaper.countOf(tenant);
-      if (!fitsReserve({ limit, usedCount, ownCount })) return { outcome: "share_exceeded" };
-    }
-    const { database, counts } = this.#config;
+    const { database, counts, mark } = this.#config;
+    const limit = { countMax: leaseLimits.leaseCountMax, isShared: isShared === true };
+    // This saves an entry. Only the log can decide among concurrent grants.
+    const use = { usedCount: reaper.leases.size, ownCount: reaper.countOf(tenant) };
+    const refusal = grantRefusal(limit, use);
+    if (refusal !== undefined) return { outcome: refusal };
     const isChosen = isEtcdLease(lease);
     const action = isChosen ? "grant_id" : "grant";
-    const mutations = [onLease({ action, lease, token, ttlMs, tenant })];
+    const mutations = [
+      onLease({ action, lease, token, ttlMs, tenant, ...mark.version >= 20 && { limit } }),
+    ];
     const result = await database.run({ kind: "transaction", checks: [], mutations, reads: [] }, {
       deadlineMs,
       request: {
@@ -180,7 +183,11 @@ export class LeaseKeeper {
         fingerprint: Uint8Array.fromHex(request.fingerprint),
       },
     });
-    if (result.outcome === "refused") return { outcome: "lease_exists" };
+    if (result.outcome === "refused") {
+      const { reason } = result;
+      const isFull = reason === "too_many_leases" || reason === "share_exceeded";
+      return { outcome: isFull ? reason : "lease_exists" };
+    }
     if (result.outcome !== "committed") return { outcome: "request_mismatch" };
     // The result may be that of an earlier attempt, and the holder counts from this one.
     const id = isChosen ? lease : leaseIdOf(lease, result.version);

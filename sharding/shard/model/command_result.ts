@@ -206,6 +206,9 @@ const refusalReasons = [
   "version_expired",
   "detaches_lease",
   "append_to_deno_value",
+  // Of a grant (`commands/lease_mutation.ts`).
+  "too_many_leases",
+  "share_exceeded",
 ] as const;
 
 /** Reads of a result that has none. */

@@ -682,6 +682,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   #onSnapshotInstalled(indexBefore: number): void {
     this.#recoverIdleSpans();
     this.#onVersion?.(this.lastVersion);
+    this.#applier.restored();
     this.#reloadLocks();
     const { windowEnd, abandoned, following, lifecycle } = decodeMachineState(
       this.#engine.applied.machine,

@@ -156,11 +156,11 @@ export class MemoryCluster implements ClusterAdmin {
     return this.happened.filter(({ sequence }) => sequence > after).slice(-limit);
   }
 
-  recordUndo(reason: string): Promise<void> {
+  recordUndo(reason: string): Promise<boolean> {
     const event = { kind: "undo", node: "", groupId: 0, term: 0, reason } as const;
     const [sequence, atMicros] = [this.happened.length + 1, this.nowMicros()];
     this.happened = [...this.happened, { ...event, sequence, atMicros }];
-    return Promise.resolve();
+    return Promise.resolve(true);
   }
 
   run(command: AdminCommand): Promise<AdminOutcome> {

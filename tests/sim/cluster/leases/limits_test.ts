@@ -111,3 +111,26 @@ Deno.test("only an administrator revokes a lease from before authentication", as
   await cluster.ok(`DELETE leases/${lease}`);
   deepEqual(await cluster.keys(), []);
 });
+
+Deno.test("concurrent grants stop at a shard's limit, also after restarts and revocations", async () => {
+  using _ = lowered({ leaseCountMax: 8 });
+  using cluster = await LeaseCluster.open({ shardCount: 1 });
+  const grantMany = async (): Promise<string[]> => {
+    const send = () => cluster.send("POST leases", { body: { ttl: "1h" } });
+    const replies = await cluster.scheduler.until(Promise.all(Array.from({ length: 20 }, send)));
+    const refused = replies.filter(({ body }) => body.id === undefined);
+    deepEqual([...new Set(refused.map(({ body }) => body.code))], ["lease_limit_exceeded"]);
+    return replies.flatMap(({ body }) => body.id ?? []);
+  };
+  let leases = await grantMany();
+  equal(leases.length, 8);
+  // A replica that has restarted counts its records again, while the others have kept their counts.
+  for (const member of cluster.members) {
+    member.kill();
+    member.start();
+    await cluster.settle();
+    for (const lease of leases.slice(0, 3)) await cluster.ok(`DELETE leases/${lease}`);
+    leases = await grantMany();
+    equal(leases.length, 3);
+  }
+});
