@@ -199,7 +199,8 @@ async function* readPages(
     if (!page.cursor) return;
     cursor = page.cursor;
     left -= page.entries.length;
-    size = 1_000;
+    // Without an index, every page of a sorted list reads all matches again.
+    size = Math.min(10 * size, query.order ? 10_000 : 1_000);
   }
 }
 

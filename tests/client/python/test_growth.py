@@ -12,7 +12,7 @@ import ankylo
 import ankylo.asyncio
 import virtual_time
 from ankylo._core.lines import LineBuffer
-from node import PATIENCE, until
+from node import PATIENCE, LossyTransport, NodeTest, until
 
 URL = "http://127.0.0.1:1"
 RESULT = {"versionstamp": "1", "id": "lease", "ttlMs": 3000, "revoked": True}
@@ -100,6 +100,30 @@ class Requests(unittest.TestCase):
             finally:
                 gate.set()
             self.assertEqual(len([one.result() for one in commits]), 80)
+
+
+class Pages(NodeTest):
+    def setUp(self):
+        super().setUp()
+        self.limits = []
+
+        def note(request):
+            if "limit" in request.url.params:
+                self.limits.append(int(request.url.params["limit"]))
+
+        self.noted = self.connect(transport=LossyTransport(note))
+
+    def test_the_pages_of_a_sorted_list_keep_growing(self):
+        keys = self.fill(1200)
+        self.assertEqual([entry.key for entry in self.noted.list(self.prefix, order="n")], keys)
+        self.assertEqual(len(list(self.noted.list(self.prefix))), len(keys))
+        self.assertEqual(self.limits, [100, 1000, 10_000, 100, 1000, 1000])
+
+    def test_a_waiter_for_a_lock_reads_only_its_predecessor(self):
+        queue = f"lock/{self.key}/waiting{{lock/{self.key}}}/"
+        self.db.set_many({f"{queue}{ticket:010}-a": "waiting" for ticket in range(50)}, ttl=5)
+        self.noted.lock(self.key).acquire(blocking=False)
+        self.assertEqual(self.limits, [1])
 
 
 class Lines(unittest.TestCase):

@@ -80,3 +80,16 @@ Deno.test("another client resumes a sorted list from its cursor, even after the 
   deepEqual(entries.map(({ value }) => value.lat), [5, 3, 2, 2, 1]);
   await rejects(db.count(city, { where: ["zip", "=", "1"] }), { code: "invalid" });
 });
+
+Deno.test("the pages of a sorted list keep growing, because each may read all matches", async () => {
+  const limits: number[] = [];
+  const fetch = (url: string | URL | Request) => {
+    const count = limits.push(Number(new URL(String(url)).searchParams.get("limit")));
+    const page = { entries: [], cursor: count % 4 === 0 ? null : "next", versionstamp: "0" };
+    return Promise.resolve(Response.json(page));
+  };
+  await using db = connect("http://test", { fetch, routing: false });
+  await db.list(city, { order: ["lat"] }).toArray();
+  await db.list(city).toArray();
+  deepEqual(limits, [100, 1_000, 10_000, 10_000, 100, 1_000, 1_000, 1_000]);
+});

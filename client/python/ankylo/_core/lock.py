@@ -45,9 +45,15 @@ class _Waiters:
 
     async def ahead(self) -> Entry | None:
         """Return the waiter just ahead or, before `join`, the last one."""
-        query = Query(self._connection, self._prefix, end=self.place, reverse=True, limit=_SCAN_MAX)
+        before = partial(Query, self._connection, self._prefix, end=self.place, reverse=True)
         try:
-            async with aclosing(query.run(codec=Codec())) as entries:
+            # The nearest key is almost always a waiter, and then the only one to read.
+            nearest = [entry async for entry in before(limit=1).run(codec=Codec())]
+            if not nearest:
+                return None
+            if self._is_waiter(nearest[0]):
+                return nearest[0]
+            async with aclosing(before(limit=_SCAN_MAX).run(codec=Codec())) as entries:
                 async for entry in entries:
                     if self._is_waiter(entry):
                         return entry

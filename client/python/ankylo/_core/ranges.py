@@ -60,8 +60,11 @@ class Query:
         self, limits: Limits | None = None, codec: Codec | None = None
     ) -> AsyncGenerator[Entry, None]:
         left, query = math.inf if self.limit is None else self.limit, self.parameters()
+        size = 100
         while left != 0:
-            query["limit"] = min(left, 1000 if self.version else 100)
+            query["limit"] = min(left, size)
+            # Without an index, every page of a sorted list reads all matches again.
+            size = min(10 * size, 10_000 if self.order else 1000)
             page = await self._read(query, limits, codec)
             self.version = page.version
             for entry in page.entries:
