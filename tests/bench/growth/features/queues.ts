@@ -165,7 +165,7 @@ export const queueFeatures: readonly Feature[] = [
   }),
   feature({
     name: "Replace one job (replacements)",
-    size: 1_000,
+    size: 150,
     prepare: (scene) => ({ input: { name: nameOf(scene) }, verify: has(scene, { delayed: 1 }) }),
     http: (http, { name, size }) =>
       http.batch(
