@@ -163,9 +163,9 @@ export const leaseBugs: readonly PlantedBug[] = [
   {
     ...limits("leaves others room"),
     name: "one tenant takes all leases of a shard",
-    file: keeper,
-    find: "!fitsReserve({ limit, usedCount, ownCount })",
-    replace: "false",
+    file: "sharding/shard/commands/lease_mutation.ts",
+    find: "fitsReserve({ limit, ...use })",
+    replace: "true",
   },
   {
     tests: ["tests/server/threads/front_database_test.ts"],
