@@ -20,11 +20,12 @@ import {
   v8OfJson,
   valueForm,
 } from "../node/values.ts";
-import { latin1Bytes, parseUserJson, tryParseJson } from "../../storage/env/mod.ts";
+import { latin1Bytes, parseUserJson } from "../../storage/env/mod.ts";
 import { JsonDocument } from "./batch_json.ts";
 import { RequestError } from "./errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";
 import { decodeBody } from "./json_steps.ts";
+import { isValidJson } from "./json_validity.ts";
 import { keyText, packedKey } from "./keys.ts";
 import { contentTypeLengthMax, valueSizeAdvice } from "./limits.ts";
 import { timeText, versionstampText } from "./times.ts";
@@ -99,7 +100,7 @@ function valueJson({ bytes, contentType }: StoredValue, isExact: boolean): strin
   const text = shownText(bytes, form, isExact);
   if (text !== undefined && form === "text") return `"value":${JSON.stringify(text)}`;
   if (text !== undefined && form === "v8") return `"value":${text}`;
-  if (text !== undefined && tryParseJson(text) !== undefined) {
+  if (text !== undefined && isEmbeddable(text, bytes)) {
     // Line breaks stand between JSON's tokens only: inside a string they are escapes.
     const line = /[\r\n]/.test(text) ? text.replace(/[\r\n]/g, " ") : text;
     if (!isExact || (line === text && unportablePart(bytes) === undefined)) {
@@ -107,6 +108,11 @@ function valueJson({ bytes, contentType }: StoredValue, isExact: boolean): strin
     }
   }
   return `"valueBase64":"${bytes.toBase64()}"`;
+}
+
+/** Parsing a document only to check it would allocate up to twenty times its size. */
+function isEmbeddable(text: string, bytes: Uint8Array): boolean {
+  return text[0] !== "\ufeff" && isValidJson(bytes);
 }
 
 /** Returns what strict parsers would reject if a response embedded this value as JSON; undefined if nothing. */
@@ -120,7 +126,7 @@ export function unportablePartOf(
     return json?.includes("\\ud") ? unportablePart(encoder.encode(json)) : undefined;
   }
   const part = form === "json" ? unportablePart(bytes) : undefined;
-  return part !== undefined && tryParseJson(utf8Text(bytes) ?? "") !== undefined ? part : undefined;
+  return part !== undefined && isEmbeddable(utf8Text(bytes) ?? "", bytes) ? part : undefined;
 }
 
 /** Returns the text of the warning `unportable_json`. @param part A result of {@linkcode unportablePartOf}. */
@@ -170,12 +176,25 @@ export function entryObject(
   };
 }
 
-/** Returns a value and its type as an object for MessagePack. */
+const eagerSizeBytesMax = 128;
+
+/**
+ * Returns a value and its type as an object for MessagePack.
+ *
+ * A larger value is a function, which `packMessage` calls. A response thus has one parsed document at a time.
+ */
 export function contentObject(
   { bytes, contentType }: StoredValue,
   { isKeysOnly = false, isExact = false }: EntryShape = {},
 ) {
   if (isKeysOnly) return { contentType };
+  const value: unknown = bytes.length > eagerSizeBytesMax
+    ? () => packedValue(bytes, contentType, isExact)
+    : packedValue(bytes, contentType, isExact);
+  return { value, contentType };
+}
+
+function packedValue(bytes: Uint8Array, contentType: string, isExact: boolean): unknown {
   const form = valueForm(contentType);
   const text = shownText(bytes, form, isExact);
   const value = form === "text" || text === undefined
@@ -183,7 +202,7 @@ export function contentObject(
     : isExact || unportablePart(form === "json" ? bytes : encoder.encode(text)) !== undefined
     ? undefined
     : packableJson(text);
-  return { value: value === undefined ? bytes : value, contentType };
+  return value === undefined ? bytes : value;
 }
 
 let typeChecked = "";

@@ -30,7 +30,7 @@ const textDecoder = new TextDecoder("utf-8", { ignoreBOM: true });
 /** Strings with a leading byte order mark that `skipText` has passed. A change shows that a value contains one. */
 let markCount = 0;
 
-/** Returns a value in MessagePack. The caller may keep the bytes. */
+/** Returns a value in MessagePack, with the result of each function in its place. The caller may keep the bytes. */
 export function packMessage(value: unknown): Uint8Array<ArrayBuffer> {
   return new Uint8Array(packr.pack(packable(value)));
 }
@@ -45,6 +45,7 @@ function packable(value: unknown): unknown {
     const isWide = (value >= 2 ** 32 || value < -(2 ** 31)) && Number.isSafeInteger(value);
     return isWide ? BigInt(value) : value;
   }
+  if (typeof value === "function") return packable(value());
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
   if (Array.isArray(value)) {
     let copy: unknown[] | undefined;
@@ -123,10 +124,11 @@ function decode({ bytes, hasMark }: CheckedValue): unknown {
   }
 }
 
-/** Packs an object of up to 15 fields, each element of its arrays by itself. Returns the chunks of the message. */
+/** Packs an object of up to 255 fields, each element of its arrays by itself. Returns the chunks of the message. */
 export function* packInSteps(body: object): Steps<Uint8Array[]> {
   const fields = Object.entries(body).filter(([, value]) => value !== undefined);
-  let chunks: Uint8Array[] = [Uint8Array.of(0x80 | fields.length)];
+  const count = fields.length;
+  let chunks: Uint8Array[] = [Uint8Array.from(count < 16 ? [0x80 | count] : [0xde, 0, count])];
   for (const [name, value] of fields) {
     chunks.push(packMessage(name));
     if (Array.isArray(value)) {

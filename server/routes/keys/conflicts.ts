@@ -19,7 +19,7 @@ import {
   type PolicyWish,
   unnamedLinks,
 } from "../../node/mod.ts";
-import { finishSteps, latin1Bytes, latin1Decode, sumBy } from "../../../storage/env/mod.ts";
+import { latin1Bytes, latin1Decode, type Steps, sumBy } from "../../../storage/env/mod.ts";
 import { submit } from "../../access/gate.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import { RequestError } from "../../wire/errors.ts";
@@ -74,7 +74,7 @@ import {
 } from "../queues/job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, readCondition } from "./key.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
-import { jsonAnswer } from "../../middleware/large_messages.ts";
+import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 
 const pathPrefix = "/v1/conflicts/";
@@ -178,27 +178,25 @@ export const conflictRoutes = tagged("Replication", [
             freshness,
           }),
         isCut: (page) => page.hasMore && page.conflicts.length < limit,
-        sizeOf: (page) =>
-          sumBy(
-            page.conflicts,
-            ({ shown, lost }) => (shown.value?.bytes.length ?? 0) + (lost.value?.bytes.length ?? 0),
-          ),
+        sizeOf: (page) => sumBy(page.conflicts, sizeOf),
       });
       exchange.sawVersion(version, range);
       const cursor = hasMore ? idOf(conflicts[conflicts.length - 1]) : null;
-      if (exchange.form === "msgpack") {
-        return exchange.answerObject({
-          conflicts: conflicts.map((one) => conflictObject(one, { isExact })),
-          cursor,
+      const shape = { isExact };
+      function* build(isLarge: boolean): Steps<Response> {
+        if (exchange.form === "msgpack") {
+          const objects = conflicts.map((one) => conflictObject(one, shape));
+          return yield* packedAnswer(exchange, { conflicts: objects, cursor }, isLarge);
+        }
+        const texts = conflicts.values().map((one) => {
+          for (const { value } of [one.shown, one.lost]) {
+            warnOfUnportableJson(exchange, value, shape);
+          }
+          return conflictJson(one, shape);
         });
+        return yield* jsonAnswer(exchange, { conflicts: [], cursor }, { list: "conflicts", texts });
       }
-      for (const side of conflicts.flatMap(({ shown, lost }) => [shown, lost])) {
-        warnOfUnportableJson(exchange, side.value, { isExact });
-      }
-      const texts = conflicts.map((one) => conflictJson(one, { isExact }));
-      return finishSteps(
-        jsonAnswer(exchange, { conflicts: [], cursor }, { list: "conflicts", texts }),
-      );
+      return answerInSlices(exchange, { items: conflicts, sizeOf, build });
     },
   }),
   route({
@@ -385,6 +383,10 @@ function parseId(id: string): ConflictName | undefined {
   const bytes = Uint8Array.fromBase64(encoded, { alphabet: "base64url" });
   if (bytes.length > keySizeBytesMax) return undefined;
   return { key: latin1Decode(bytes, 0, bytes.length), name: name.replace("_", "+") };
+}
+
+function sizeOf({ shown, lost }: Conflict): number {
+  return (shown.value?.bytes.length ?? 0) + (lost.value?.bytes.length ?? 0);
 }
 
 function conflictJson(conflict: Conflict, shape: EntryShape): string {

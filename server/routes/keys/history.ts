@@ -265,7 +265,11 @@ function* answerHistory(
       ...rest,
     }, isLarge);
   }
-  for (const { value } of versions) warnOfUnportableJson(exchange, value, shape);
+  yield* mapInSteps(
+    versions,
+    ({ value }) => warnOfUnportableJson(exchange, value, shape),
+    (_, entry) => sizeOf(entry),
+  );
   return yield* jsonAnswer(exchange, { ...keyDetails(key), versions: [], ...rest }, {
     list: "versions",
     texts: versions.values().map((entry) => keyVersionJson(entry, shape)),

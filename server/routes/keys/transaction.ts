@@ -239,7 +239,11 @@ function answerCommitted(
       const answer = { ok: true, versionstamp, reads: objects, ...rest } as const;
       return yield* packedAnswer(exchange, answer, isLarge);
     }
-    for (const found of reads) warnOfUnportableJson(exchange, found, shape);
+    yield* mapInSteps(
+      reads,
+      (found) => warnOfUnportableJson(exchange, found, shape),
+      (_, found) => sizeOf(found),
+    );
     return yield* jsonAnswer(exchange, { ok: true, versionstamp, reads: [], ...rest }, {
       list: "reads",
       texts: reads.values().map((found, at) =>

@@ -3,8 +3,10 @@
  *
  * @module
  */
+import { mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { NewValue, RightLevel } from "../../node/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
+import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
 import { contentJson, contentObject, type EntryShape } from "../../wire/entries.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { keyText } from "../../wire/keys.ts";
@@ -115,18 +117,24 @@ export function answerItems<Answer, Fields extends object, Head extends object>(
   exchange: Exchange<Answer>,
   items: readonly ShownItem<Fields>[] & Fits<Head & { items: ItemBody<Fields>[] }, Answer>,
   { head, ...shape }: EntryShape & { readonly head?: Head },
-): Response {
-  if (exchange.form === "msgpack") {
-    return (exchange as Exchange<unknown>).answerObject({
-      ...head,
-      items: items.map((one) => itemObject(one, shape)),
-    });
+): Response | Promise<Response> {
+  const untyped = exchange as Exchange<unknown> as Exchange<{ items: object[] }>;
+  const sizeOf = ({ value }: ShownItem): number => value.bytes.length;
+  function* build(isLarge: boolean): Steps<Response> {
+    if (exchange.form === "msgpack") {
+      const objects = items.map((one) => itemObject(one, shape));
+      return yield* packedAnswer(untyped, { ...head as object, items: objects }, isLarge);
+    }
+    yield* mapInSteps(
+      items,
+      ({ value }) => warnOfUnportableJson(exchange, value, shape),
+      (_, one) => sizeOf(one),
+    );
+    const body: { items: object[] } = JSON.parse(wellFormedJson({ ...head, items: [] }));
+    const texts = items.values().map((one) => itemJson(one, shape));
+    return yield* jsonAnswer(untyped, body, { list: "items", texts });
   }
-  for (const { value } of items) warnOfUnportableJson(exchange, value, shape);
-  const start = wellFormedJson({ ...head, items: [] }).slice(0, -"]}".length);
-  return exchange.answerJson(
-    `${start}${items.map((one) => itemJson(one, shape))}]}` as Json<Answer>,
-  );
+  return answerInSlices(exchange, { items, sizeOf, build });
 }
 
 const unversioned = { version: 0, expiresAt: undefined };

@@ -6,7 +6,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { v8OfJson } from "../../../server/node/mod.ts";
 import { contentObject } from "../../../server/wire/entries.ts";
-import { unpackMessage } from "../../../server/wire/message_pack.ts";
+import { packMessage, unpackMessage } from "../../../server/wire/message_pack.ts";
 import { unportablePart, wellFormedJson } from "../../../server/wire/portable_json.ts";
 import * as fc from "../../support/fast_check.ts";
 import { fetchOf } from "../../support/server/cluster_client.ts";
@@ -168,7 +168,7 @@ Deno.test("strict decoders read every response that contains unusual documents",
 Deno.test("MessagePack returns a document of any depth as bytes", () => {
   const bytes = encoder.encode(nested(100_000));
   const stored = { bytes, contentType: "application/json", version: 1, expiresAt: undefined };
-  equal(contentObject(stored).value, bytes);
+  deepEqual(unpackMessage(packMessage(contentObject(stored).value)), bytes);
 });
 
 Deno.test("a JSON page keeps an unportable document in value, and warns of no other", async () => {
