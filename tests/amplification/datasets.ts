@@ -59,11 +59,11 @@ export function datasetsOf(fraction: number): Dataset[] {
   return [
     dataset("indexed", {
       count: 10_000,
-      indexes: ["n", "u", ...fields(22)],
-      content: (at) => members(fields(22), at),
+      indexes: ["n", ...fields(23)],
+      content: (at) => members(fields(23), at),
     }),
     dataset("crowded", {
-      count: 2_000,
+      count: 1_000,
       tag: "{c}",
       indexes: ["n", "u", "tags", ...fields(29)],
       content: (at) => `${members(fields(29), at)},"tags":[${[...Array(16).keys()]}]`,
