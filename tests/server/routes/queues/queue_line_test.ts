@@ -59,6 +59,21 @@ Deno.test("after the last try an item is in the queue of dead ones", async () =>
   equal((await (await h.send("DELETE", `/v1/queue/jobs/dead/${id}`)).json()).deleted, true);
 });
 
+Deno.test("a take passes many expired last attempts in a few reads", async () => {
+  const h = harness();
+  for (let count = 0; count < 100; count++) await add(h, "bad", "?attempts=1");
+  for (let count = 0; count < 100; count++) await take(h, "?for=1s");
+  h.clock.advance(2_000);
+  for (const value of "ab") await add(h, value);
+  const scan = h.database.scan.bind(h.database);
+  let scanCount = 0;
+  h.database.scan = (range, options) => (scanCount++, scan(range, options));
+  const taken = await Promise.all([take(h), take(h)]);
+  deepEqual(taken.map((item) => item?.value), ["a", "b"]);
+  ok(scanCount < 15, `${scanCount} scans`);
+  equal((await (await h.send("GET", "/v1/queue/jobs")).json()).dead, 100);
+});
+
 Deno.test("who waits gets the next item, first come, first served", async () => {
   const h = harness();
   const waiting = ["1", "2", "3"].map((at) => take(h, `?wait=${at}0s`));
