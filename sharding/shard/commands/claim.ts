@@ -18,7 +18,7 @@ import {
   firstTooLarge,
   lockedKeyOf,
 } from "../model/claim_plan.ts";
-import { ClaimJudge } from "../indexes/claims.ts";
+import { ClaimJudge, isClaimName } from "../indexes/claims.ts";
 import type { CommandKind, Effects } from "./kind.ts";
 import { lockCountMax } from "../model/lock_limit.ts";
 import { policies } from "./policies.ts";
@@ -61,6 +61,8 @@ export function* takeClaims(
   const notes = [...wanted, ...judge.needs];
   if (notes.length === 0) return undefined;
   if (commit.isShared) return unclaimed(notes);
+  const { excess } = judge;
+  if (excess !== undefined && !writes.keys().some(isClaimName)) return excess;
   const plan = new ClaimPlan();
   plan.amend(notes);
   yield;

@@ -262,6 +262,14 @@ export class ClaimJudge {
     }
   }
 
+  /** The refusal of writes that need too many claims. Only a write to a claim's own name is reported before it. */
+  get excess(): Extract<CommandResult, { readonly outcome: "invalid" }> | undefined {
+    const need = this.needs.at(lockCountMax);
+    if (need === undefined) return undefined;
+    const reason = `a commit takes up to ${lockCountMax} new values of unique indexes`;
+    return { outcome: "invalid", key: need.claimant.slice(1), reason };
+  }
+
   /** Returns the verdict on the checks of this shard. */
   *judge(checks: readonly ClaimNote[]): Steps<ClaimVerdict> {
     const { store, version } = this.#state;
@@ -314,11 +322,8 @@ export class ClaimJudge {
       }
     }
     if (notes.length > 0) return { outcome: "unclaimed", notes };
-    const excess = this.needs.at(lockCountMax);
-    if (excess !== undefined) {
-      const reason = `a commit takes up to ${lockCountMax} new values of unique indexes`;
-      return { outcome: "invalid", key: excess.claimant.slice(1), reason };
-    }
+    const { excess } = this;
+    if (excess !== undefined) return excess;
     const refused = oversized.find(([index]) => index.wholeVersion !== 0);
     if (refused !== undefined) {
       const reason =

@@ -1,4 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { mock } from "node:test";
 import { unclaimed } from "../../../../sharding/shard/commands/claim.ts";
 import {
   claimingPart,
@@ -7,7 +8,7 @@ import {
   partFootprint,
 } from "../../../../sharding/shard/commands/part.ts";
 import { probe } from "../../../../sharding/shard/commands/footprint.ts";
-import { claimsIn, readForBuild } from "../../../../sharding/shard/indexes/claims.ts";
+import { ClaimJudge, claimsIn, readForBuild } from "../../../../sharding/shard/indexes/claims.ts";
 import { entryShareOf } from "../../../../sharding/shard/commands/load.ts";
 import { catalogOf } from "../../../../sharding/shard/model/catalog_journal.ts";
 import { ByteReader, finishSteps } from "../../../../storage/env/mod.ts";
@@ -49,7 +50,10 @@ for (const [about, first, second, isRefused] of cases) {
 
 Deno.test("A shard without others takes no more values in a commit than several do", () => {
   const shard = UniqueShard.whole();
+  const judge = mock.method(ClaimJudge.prototype, "judge");
+  using _ = { [Symbol.dispose]: () => judge.mock.restore() };
   const [refused] = shard.run(putUser("a", numbersTo(22_001)));
+  equal(judge.mock.callCount(), 0, "It looks up no claim");
   deepEqual([told(refused), shard.owners], ["invalid", []]);
   equal(told(shard.run(putUser("a", numbersTo(200)))[0]), "committed");
 });
