@@ -311,6 +311,7 @@ function workOpener(
       watches: router.changeListenerFor(replica),
       successor: () => replica.isServing || shards.get(groupId) !== undefined ? undefined : router,
       onFilled: () => shards.look(),
+      mark: given.mark,
       sampler,
       opened,
       onDamage: (what) => {

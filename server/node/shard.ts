@@ -97,6 +97,8 @@ export interface ShardConfig {
   onFilled(): void;
   /** False on a witness and a router, whose groups do not use the replica. */
   readonly holdsData: boolean;
+  /** The version of the cluster. */
+  readonly mark: { readonly version: number };
   readonly watches: Pick<WatchHub, "isWatched" | "applied" | "restored">;
   readonly sampler: Sampler;
   /** Reports to operators that the replica is damaged, or is whole again. */
@@ -233,7 +235,7 @@ function openIndexWork(
   { replica, leader, gate, repair, has }:
     & ShardGroup
     & Pick<ShardParts, "leader" | "gate" | "repair" | "has">,
-  { database, clock, logger, options, opened, shardCount }: ShardConfig,
+  { database, clock, logger, options, opened, shardCount, mark }: ShardConfig,
 ): ShardParts["indexJobs"] {
   const claim = async (notes: readonly ClaimNote[]) => {
     const command = { kind: "claim", notes } as const;
@@ -267,6 +269,7 @@ function openIndexWork(
     database: has("") ? database : undefined,
     declare: (declaration, deadlineMs) =>
       database.run({ kind: "declare", declaration }, { deadlineMs }),
+    mark,
     stepKeyCount: options.buildKeyCount,
     met: (error) => repair.met(error),
   });
