@@ -91,8 +91,9 @@ export class OpenMemory {
     if (borrowedBytes <= 0) return;
     const residentBytes = guard.residentBytes(clock.monotonicMs());
     if (residentBytes < resident.displace) return;
-    // Only half of the excess, because the resident size follows with a delay.
-    const ratio = Math.min(borrowedBytes, (residentBytes - resident.open) / 2) / open.usedBytes;
+    // Once no request can start, there is no time to find out how much is enough.
+    const excessBytes = residentBytes < resident.stop ? residentBytes - resident.open : Infinity;
+    const ratio = Math.min(borrowedBytes, excessBytes) / open.usedBytes;
     timeouts.displace(ratio, (tenant) => open.reserved.usedBy(tenant));
     this.#peakAtMs = -Infinity;
   }
