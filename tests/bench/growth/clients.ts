@@ -13,7 +13,8 @@ import { python } from "../../client/python_environment.ts";
 import { commandFlags } from "../../support/command_process.ts";
 import { locked } from "../../support/lockfile.ts";
 import { resetPeakMemory, residentMebibytes } from "../process_meter.ts";
-import type { Feature, Interface, Job } from "./feature.ts";
+import type { Feature, Job } from "./feature.ts";
+import type { Interface } from "./interfaces.ts";
 import type { Scene } from "./scene.ts";
 import type { Cost } from "./verdict.ts";
 

@@ -11,7 +11,8 @@ import process from "node:process";
 import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
 import type { Client } from "../../../client/mod.ts";
-import type { Feature, Interface, Job } from "./feature.ts";
+import type { Feature, Job } from "./feature.ts";
+import type { Interface } from "./interfaces.ts";
 import { features } from "./features.ts";
 import { Http } from "./http_calls.ts";
 

@@ -7,21 +7,8 @@ import type { Client } from "../../../client/mod.ts";
 import type { Json } from "../../conformance/caller.ts";
 import type { Etcd } from "./etcd_calls.ts";
 import type { Http } from "./http_calls.ts";
+import { type Interface, interfaces } from "./interfaces.ts";
 import type { Scene } from "./scene.ts";
-
-/** The column title of each interface. `node` is work that no client does, such as a restart. */
-export const interfaces = {
-  http: "HTTP",
-  typescript: "TypeScript",
-  python: "Python",
-  cli: "CLI",
-  etcd: "etcd",
-  kv: "Deno KV",
-  memory: "`memory()`",
-  node: "Node",
-} as const;
-
-export type Interface = keyof typeof interfaces;
 
 /** What a program is given. It must survive JSON, because most programs run in another process. */
 export type Job<Input = Json> = { readonly prefix: string; readonly size: number } & Input;

@@ -10,7 +10,8 @@ import { clientSignatures, queueSignatures } from "../../../client/arguments/sig
 import { buildProgram } from "../../../server/cli/program.ts";
 import { fakeIo } from "../../server/cli/harness.ts";
 import { harness } from "../../support/server/harness.ts";
-import { type Interface, interfacesOf } from "./feature.ts";
+import { interfacesOf } from "./feature.ts";
+import type { Interface } from "./interfaces.ts";
 import { features } from "./features.ts";
 
 /** The names without a row, by reason. */

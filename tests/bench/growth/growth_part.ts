@@ -8,7 +8,8 @@ import { resolve } from "node:path";
 import { root } from "../../client/python_environment.ts";
 import { inPieces } from "../../datasets/api.ts";
 import type { RunSettings, Samples } from "../samples.ts";
-import { type Feature, type Interface, interfaces, interfacesOf } from "./feature.ts";
+import { type Feature, interfacesOf } from "./feature.ts";
+import { type Interface, interfaces } from "./interfaces.ts";
 import { features } from "./features.ts";
 import { measure } from "./measure.ts";
 import {

@@ -8,7 +8,7 @@ import { Buffer } from "node:buffer";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { Json } from "../../conformance/caller.ts";
 import { chunks, documentsOf, type Item, times } from "./data.ts";
-import type { Interface } from "./feature.ts";
+import type { Interface } from "./interfaces.ts";
 import type { Http } from "./http_calls.ts";
 import type { Nodes } from "./nodes.ts";
 

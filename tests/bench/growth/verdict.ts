@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Interface, interfaces } from "./feature.ts";
+import { type Interface, interfaces } from "./interfaces.ts";
 
 /** What a process has used beyond its startup. The memory is its peak. */
 export interface Cost {
