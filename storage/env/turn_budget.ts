@@ -36,20 +36,18 @@ export class TurnBudget {
 
   /** Resolves after all earlier pauses, in a turn that has time left. */
   pause(): Promise<void> {
-    return new Promise((resume) => {
+    return new Promise((resume, reject) => {
       this.#paused.add(resume);
-      this.#loop.yield().then(this.#resumeOldest);
+      this.#resumeOldest().catch(reject);
     });
   }
 
-  readonly #resumeOldest = (): void => {
-    if (this.#resumed.isOver(this.#loop.monotonicMs())) {
-      return void this.#loop.yield().then(this.#resumeOldest);
-    }
+  async #resumeOldest(): Promise<void> {
+    do await this.#loop.yield(); while (this.#resumed.isOver(this.#loop.monotonicMs()));
     const [resume] = this.#paused;
     this.#paused.delete(resume);
     resume();
-  };
+  }
 }
 
 /** Measures a turn from the first time that it is asked. */
