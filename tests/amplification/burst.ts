@@ -16,7 +16,7 @@ export interface BurstOptions {
   readonly concurrency: number;
   /** Fewer requests are sent if their bodies exceed this. */
   readonly sentBytesMax: number;
-  /** After this much work, the remaining requests are cancelled, if one has been served. */
+  /** After this much work, the remaining reads are cancelled, if one has been served. */
   readonly workMs: number;
 }
 
@@ -25,6 +25,8 @@ export type Outcomes = Record<string, number>;
 
 /** A burst without a served request lasts this many times longer. */
 const patience = 4;
+const writeSeconds = 3;
+const busyOutcome = /^(cancelled|408|429|50[34]|gRPC (4|8|14))\b/;
 const pollMs = 10;
 /** A stream or a wait is cancelled after this many polls without any progress. */
 const quietPollCounts = { started: 10, unanswered: 100 };
@@ -36,11 +38,20 @@ export async function runCase(one: Case, options: BurstOptions): Promise<Outcome
   // The last attempt is a single request, which no other can hold up.
   for (const [at, count] of [...one.counts, one.counts[one.counts.length - 1]].entries()) {
     const isAlone = at === one.counts.length;
-    if (isAlone && outcomes.cancelled === undefined) break;
-    const concurrency = isAlone ? 1 : outcomes.cancelled === undefined ? options.concurrency : 2;
+    const wasBusy = Object.keys(outcomes).some((outcome) => busyOutcome.test(outcome));
+    if (isAlone && !wasBusy) break;
+    const concurrency = isAlone ? 1 : wasBusy ? 2 : options.concurrency;
+    // A write goes on after its client has left, so a deadline ends it instead.
+    const isWrite = one.route.traits.retry !== "always" && !isEndless(one.route);
+    const seconds = isWrite && !isAlone ? writeSeconds : 120;
     const known = await options.fixture.prepare(one);
-    const build = (position: number): GeneratedRequest =>
-      one.build({ dataset: one.dataset, known, count, position });
+    const build = (position: number): GeneratedRequest => {
+      const request = one.build({ dataset: one.dataset, known, count, position });
+      const deadline: Record<string, string> = request.port === "api"
+        ? { "ankylo-timeout": `${seconds}s` }
+        : { "grpc-timeout": `${seconds}S` };
+      return { ...request, headers: { ...request.headers, ...deadline } };
+    };
     const first = build(0);
     const sizeBytes = first.body?.length ?? 0;
     const length = Math.min(concurrency, Math.max(2, options.sentBytesMax / sizeBytes));
@@ -50,7 +61,7 @@ export async function runCase(one: Case, options: BurstOptions): Promise<Outcome
       ...options,
       requests,
       outcomes,
-      workMs: isAlone ? Infinity : options.workMs,
+      workMs: isAlone || isWrite ? Infinity : options.workMs,
     });
     if (one.route.traits.auditLevel === "admin") await options.fixture.settle();
     if (outcomes.served > 0) break;

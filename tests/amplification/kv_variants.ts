@@ -22,7 +22,8 @@ export function kvVariants(route: RouteDescription): Variant<GeneratedRequest>[]
   const isNamed = route.path.includes("{name}");
   const key = ({ dataset, position }: Draft): string =>
     dataset.keyAt(position).slice(dataset.prefix.length);
-  const value = (draft: Draft): string => valueOf(draft).slice(0, valueSizeBytesMax);
+  // An index refuses bytes that are a JSON object.
+  const value = (draft: Draft): string => valueOf(draft).slice(1, valueSizeBytesMax);
   const repeated =
     (number: number, countMax: number, item: (draft: Draft) => Message) =>
     (draft: Draft): Message => {

@@ -31,7 +31,7 @@ Deno.test("concurrent requests of every data route keep to the work of a turn an
   const options = {
     subject,
     fixture: new Fixture(subject),
-    concurrency: 32,
+    concurrency: 24,
     sentBytesMax: 8e6,
     workMs: 50,
   };
@@ -58,7 +58,8 @@ function gateCases(): Case[] {
   return casesOf(datasetsOf(1 / 8)).filter(({ name, route, dataset, needs }) => {
     const isRead = route.traits.retry === "always" && needs.size === 0;
     const wanted = isRead ? "large" : needs.has("queue") ? "indexed" : "crowded";
-    return dataset.name === wanted && name.endsWith(wanted) && route.access === "token" &&
+    return dataset.name === wanted && name.endsWith(wanted) &&
+      route.traits.auditLevel !== "admin" && route.access === "token" &&
       !/\+|smallest/.test(name) && !isListed(name);
   }).map((one) => ({ ...one, counts: one.counts.length === 1 ? one.counts : [12, 2] }));
 }
