@@ -43,6 +43,8 @@ export interface Measure {
 export interface Totals {
   readonly groupBy: readonly FieldPath[];
   readonly measures: readonly Measure[];
+  /** Set for a step from release 0.6.0, which would take a refusal of unpaired fields for complete totals. */
+  readonly allowsUnpaired?: true;
 }
 
 /** A question about the entries of a range. */

@@ -19,6 +19,8 @@ export interface SentStep extends QueryStep {
   readonly query: Query & { readonly rules?: "exact" | "transitional" };
   /** Positions are sent as names, with this flag. */
   readonly hasPositions?: true;
+  /** Set if the sender reports the failure `unpaired` of totals. */
+  readonly refusesUnpaired?: true;
 }
 
 /** A result on the wire. */
@@ -48,16 +50,19 @@ export async function askForStep(
 
 /** Returns the step that another node has sent. @throws {ShardError} `upgrading`. */
 export function receivedStep(
-  { query: { rules, ...query }, hasPositions, ...step }: SentStep,
+  { query: { rules, ...sent }, hasPositions, refusesUnpaired, ...step }: SentStep,
 ): QueryStep {
   if (rules !== "exact") {
     const message = "Cannot run the query: it needs an index that is being rebuilt; " +
       "`ankylo index` shows the progress";
     throw new ShardError("upgrading", message);
   }
+  const query = hasPositions ? mapQueryFields(sent, withPositions) : sent;
   return {
     ...withCourseIndex(step, receivedIndex),
-    query: hasPositions ? mapQueryFields(query, withPositions) : query,
+    query: query.totals === undefined || refusesUnpaired
+      ? query
+      : { ...query, totals: { ...query.totals, allowsUnpaired: true } },
   };
 }
 
@@ -76,6 +81,7 @@ function sentStep(step: QueryStep): SentStep {
   return {
     ...withCourseIndex(step, sentIndex),
     query: { ...query, rules: "exact" },
+    ...query.totals && { refusesUnpaired: true },
     ...hasPositions && { hasPositions },
   };
 }

@@ -101,7 +101,8 @@ export function scannedInputOf(
 
 /** Returns the paths at which an array would add the values of one element to the group of another. */
 function sharedPathsOf(totals: Totals): readonly ValuePath[] {
-  return sharedPaths.getOrInsertComputed(totals, ({ groupBy, measures }) => {
+  return sharedPaths.getOrInsertComputed(totals, ({ groupBy, measures, allowsUnpaired }) => {
+    if (allowsUnpaired) return [];
     const groups = groupBy.filter((field) => typeof field !== "number");
     const operands = measures.map(({ field }) => field);
     return groups.flatMap((path, at) =>

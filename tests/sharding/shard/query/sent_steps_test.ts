@@ -1,4 +1,5 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
+import { documentOf } from "../../../../sharding/shard/documents/fields.ts";
 import { parseCondition } from "../../../../sharding/shard/documents/language.ts";
 import {
   askForStep,
@@ -7,6 +8,8 @@ import {
   type SentStep,
 } from "../../../../sharding/shard/query/sent_steps.ts";
 import type { QueryStep, StepResult } from "../../../../sharding/shard/query/step_messages.ts";
+import { totalsInputOf } from "../../../../sharding/shard/query/totals_input.ts";
+import { finishSteps } from "../../../../storage/env/mod.ts";
 
 const index = {
   ...{ version: 7, prefix: "k", fields: "t.0", isUnique: false },
@@ -62,4 +65,18 @@ Deno.test("a replica of release 0.6.0 that wants to use an old index is asked to
 Deno.test("a step with the rules of an old index is refused", () => {
   const sent: SentStep = { ...step, query: { ...step.query, rules: "transitional" } };
   throws(() => receivedStep(sent), { code: "upgrading", message: /being rebuilt/ });
+});
+
+Deno.test("unpaired totals fail only for a sender that reports that failure", async () => {
+  const measures = [{ kind: "sum", field: ["items", "qty"] }] as const;
+  const totals = { groupBy: [["items", "sku"]], measures };
+  const document = documentOf(new TextEncoder().encode('{"items":[{"sku":"a","qty":1}]}'), "json");
+  const inputOf = (sent: SentStep): object =>
+    finishSteps(totalsInputOf(receivedStep(sent).query.totals ?? totals, "k", document));
+  await askForStep({ ...step, query: { ...step.query, totals } }, (sent) => {
+    deepEqual(inputOf(sent), { limit: "unpaired", key: "k" });
+    const ofOldRelease = { ...sent, refusesUnpaired: undefined };
+    deepEqual(inputOf(ofOldRelease), { groupValues: [["a"]], operands: [[1]] });
+    return Promise.resolve(empty);
+  });
 });
