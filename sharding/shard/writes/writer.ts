@@ -261,7 +261,10 @@ export class CommandWriter {
     const { past } = touched;
     const request = options.request ?? this.#config.identify?.(touched);
     const writer = this.#writerOf({ command, options });
-    const context = { request, writer, roles, valueSizeBytesMax, rules: this.#rulesOf(options) };
+    // A cross-shard part cannot tell whether its transaction only reads.
+    const isRead = command.kind === "transaction" && command.mutations.length === 0;
+    const rules = isRead ? undefined : this.#rulesOf(options);
+    const context = { request, writer, roles, valueSizeBytesMax, rules };
     return {
       encode: (out) => encodeCommand(out, command, context),
       touched,

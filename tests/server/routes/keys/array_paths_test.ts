@@ -159,6 +159,21 @@ Deno.test("a write is refused if different elements can meet its conditions", as
   equal((await sell(client, ["sizes.name=S", "sizes.name=M"], "box.stock")).outcome, 1);
 });
 
+Deno.test("on any shard, unpaired conditions refuse a write but not a read with an idempotency key", async () => {
+  await using cluster = await placedCluster();
+  const client = new ExactClient(cluster);
+  await client.put("k/0", JSON.stringify(shirt));
+  const checks = [{ key: "k/0", where: ["sizes.name=S", "sizes.stock>=1"] }];
+  const statusOf = async (name: string, rest: object): Promise<number> => {
+    const body = JSON.stringify({ checks, ...rest });
+    return (await client.send("POST /v1/txn", body, { "idempotency-key": name })).status;
+  };
+  for (const key of ["k/0", "k/1", "k/2", "k/3", "k/4"]) {
+    equal(await statusOf(`read ${key}`, { reads: [{ key }] }), 200);
+    equal(await statusOf(`write ${key}`, { mutations: [{ op: "set", key, value: 1 }] }), 400);
+  }
+});
+
 Deno.test("totals are refused if a group shares an array with another of their fields", async () => {
   await using cluster = await loneNode();
   const client = new ExactClient(cluster);
