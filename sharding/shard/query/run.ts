@@ -81,7 +81,7 @@ export async function runQuery(
   const isBefore = (left: string, right: string) => isReverse ? left > right : left < right;
   const hasTooManyGroups = () => groups.size > groupCountMax || groupsSizeBytes > sizeBytesMax;
   // A tie scan may be in vain, so it has an allowance of its own, and never causes a refusal.
-  const chargedCount = () => examinedCount - Math.min(tieScannedCount, examinedCountMax);
+  const chargedCount = () => examinedCount - tieScannedCount;
   const isOverLimit = () =>
     chargedCount() > examinedCountMax ||
     (examinedBytes > (options.examinedBytesMax ?? Infinity) && open.size > 0);
@@ -140,7 +140,7 @@ export async function runQuery(
         query,
         at,
         after: progress.after ?? after,
-        tieScan,
+        tieScan: tieScannedCount < examinedCountMax ? tieScan : undefined,
         isReverse,
         isKeysOnly,
         share,

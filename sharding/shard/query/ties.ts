@@ -3,8 +3,8 @@
  *
  * An index with further fields orders a group by those, while results order it by key. So a page would have to read the
  * whole group. If the group is a large part of the keys, a **tie scan** is shorter: it reads the keys in order, with the
- * group's values as a filter. Its keys may be spread unevenly, so a scan gives up after as many keys as the group has
- * entries, and the walk of the index continues.
+ * group's values as a filter. Its keys may be spread unevenly, so a scan gives up once it has cost as much as the
+ * group would, and the walk of the index continues.
  *
  * @module
  */
@@ -57,7 +57,7 @@ export function tieCountOf(
 
 /**
  * Returns the keys that a tie scan is expected to examine, to find some of a group's entries; undefined if it is no
- * shorter than the group. @param keyCount Counts the keys that it could read.
+ * cheaper than the group. @param keyCount Counts the keys that it could read.
  */
 export function tieScanLength(
   wantedCount: number,
@@ -65,5 +65,10 @@ export function tieScanLength(
 ): number | undefined {
   if (tieCount <= wantedCount + fewTiesCount) return undefined;
   const length = keyCount() * wantedCount / tieCount;
-  return length < tieCount ? length : undefined;
+  return length < groupCost(wantedCount, tieCount) ? length : undefined;
+}
+
+/** Returns the cost of reading a group through the index, in scanned keys. About two pages of values are fetched. */
+export function groupCost(wantedCount: number, tieCount: number): number {
+  return Math.ceil(tieCount + 2 * Math.min(tieCount, 2 * wantedCount));
 }

@@ -7,6 +7,7 @@ import { encodeHead } from "../../../../sharding/shard/model/value.ts";
 import { compareRanks, type Rank, rankOf } from "../../../../sharding/shard/query/ranking.ts";
 import { type Lane, runQuery } from "../../../../sharding/shard/query/run.ts";
 import { walkStep } from "../../../../sharding/shard/query/step.ts";
+import { tieScanLength } from "../../../../sharding/shard/query/ties.ts";
 import { ByteWriter, SeededRandom } from "../../../../storage/env/mod.ts";
 import { Memtable } from "../../../../storage/memtable/memtable.ts";
 import { emptyCatalog, EntryKind, noHorizons } from "../../../../storage/mod.ts";
@@ -179,4 +180,10 @@ Deno.test("Pages among ties are exact with arrays, odd keys, short steps and rep
     });
     equal(pages.length > 0, true);
   }
+});
+
+Deno.test("A large page scans more keys than its group has, rather than fetch all their values", () => {
+  const sizes = { tieCount: 25_000, keyCount: () => 75_000 };
+  equal(tieScanLength(10_000, sizes), 30_000);
+  equal(tieScanLength(10_000, { ...sizes, keyCount: () => 750_000 }), undefined);
 });
