@@ -6,7 +6,14 @@
  *
  * @module
  */
-import { buggify, type Clock, runSteps, Slices, type Steps } from "../../../storage/env/mod.ts";
+import {
+  buggify,
+  type Clock,
+  runSteps,
+  Semaphore,
+  Slices,
+  type Steps,
+} from "../../../storage/env/mod.ts";
 import { ReadTask } from "../../../storage/mod.ts";
 import type { TreeRange } from "./key_codec.ts";
 import { checkDeadline } from "./failures.ts";
@@ -18,6 +25,10 @@ const passedPerLook = 2_048;
 const smallSizeBytes = 16_384;
 const firstSizeBytesMax = 1_048_576;
 const peekedSizeBytesMax = 1_048_576;
+/** A visitor may pause while it has a value parsed, which takes up to twenty times its size. */
+const sharedSizeBytesMax = 65_536;
+/** Lets the walks of a thread visit one larger value at a time. A throttled walk has a clock of its own, and delays no other. */
+const largeVisits = new WeakMap<object, Semaphore>();
 
 /** Options of a walk. */
 export interface WalkOptions {
@@ -98,6 +109,19 @@ export async function walkRange(
     items: () => peek(cursor, peeked).take(options.prefetchCountMax?.() ?? Infinity),
     read: prefetch,
   };
+  const finishVisit = async (
+    steps: Steps,
+    { valueStart, valueEnd }: CursorEntry,
+  ): Promise<void> => {
+    held ??= options.hold();
+    const run = () => runSteps(steps, { monotonicMs: () => clock.monotonicMs(), yield: pause });
+    if (valueEnd - valueStart <= sharedSizeBytesMax) return await run();
+    await largeVisitsOf(clock).run(async () => {
+      // Otherwise all waiting walks could follow each other without a pause.
+      if (slices.isOver) await pause();
+      await run();
+    });
+  };
   try {
     let stepCount = 0;
     while (cursor.isValid || cursor.isPaused || peeked.length > 0) {
@@ -108,10 +132,7 @@ export async function walkRange(
         let visited = upcoming === undefined ? visit(cursor) : task.lookup(visitCurrent, upcoming);
         if (visited instanceof Promise) visited = await visited;
         if (visited === false) break;
-        if (visited !== true) {
-          held ??= options.hold();
-          await runSteps(visited, { monotonicMs: () => clock.monotonicMs(), yield: pause });
-        }
+        if (visited !== true) await finishVisit(visited, peeked.length === 0 ? cursor : peeked[0]);
         // A large value may have come from the disk.
         const entry = peeked.length === 0 ? cursor : peeked.shift() as CursorEntry;
         stepCount = entry.valueEnd - entry.valueStart > smallSizeBytes ? 0 : stepCount + 1;
@@ -124,6 +145,12 @@ export async function walkRange(
     cursor.close();
     held?.release();
   }
+}
+
+function largeVisitsOf(clock: object): Semaphore {
+  const semaphore = largeVisits.get(clock) ?? new Semaphore(1);
+  largeVisits.set(clock, semaphore);
+  return semaphore;
 }
 
 /** Yields the entries from the current one up to the next pause, within a byte limit. */
