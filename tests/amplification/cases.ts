@@ -46,8 +46,8 @@ export function casesOf(datasets: readonly Dataset[]): Case[] {
       const sizes = !hasSizes
         ? { only: [1] }
         : { ...!isOption && { smallest: [1] }, largest: largestCounts };
-      // Where the keys are placed makes no difference to an option, nor to a queue.
-      const isNarrow = isOption || needs.has("queue");
+      // Restoring a dataset is slow, so queues and the options of writes get only half of them.
+      const isNarrow = (isOption && route.method !== "GET") || needs.has("queue");
       const targets = datasets.filter(({ isSpread }, at) =>
         hasData ? isSpread || !isNarrow : at === 0
       );
