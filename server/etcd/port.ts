@@ -7,7 +7,7 @@ import { countBuffer, Reservation } from "../../storage/env/mod.ts";
 import type { ServerConfig } from "../config/config.ts";
 import { formatHostPort, isLoopback, parseHostPort } from "../config/values.ts";
 import type { AppContext } from "../http/context.ts";
-import { type OpenMemory, openSizes } from "../middleware/open_memory.ts";
+import { connectionOwner, type OpenMemory, openSizes } from "../middleware/open_memory.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { ShardError } from "../node/mod.ts";
 import type { RequestServer } from "../pipeline/request_server.ts";
@@ -29,9 +29,6 @@ export interface EtcdPort {
   /** Begins to serve requests. */
   open(server: RequestServer): void;
 }
-
-/** The tenant of a connection is unknown. */
-const connectionOwner = "etcd connections";
 
 /** Binds the port. @throws {Error} with a message of one line. */
 export async function listenForEtcd(

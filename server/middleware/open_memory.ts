@@ -23,6 +23,9 @@ export const openSizes = {
   etcdConnection: 32 * 1_024,
 } as const;
 
+/** Stands for the tenant of an etcd connection, which is unknown. */
+export const connectionOwner = "etcd connections";
+
 /** A tenant with less than this part of the pool is admitted beyond its capacity, and is displaced last. */
 const minorRatio = 1 / 16;
 /** The allocator keeps freed memory for about this long, and reuses it without growing. */

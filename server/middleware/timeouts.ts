@@ -43,6 +43,8 @@ export interface TimeLimited {
 }
 
 const tickMs = 1_000;
+/** Work that is displaced in one turn. Thousands of responses at once would take more memory than they free. */
+const displacedCountMax = 64;
 
 /** Ends work whose time is over. */
 export class Timeouts {
@@ -50,6 +52,7 @@ export class Timeouts {
   readonly #onTick: () => void;
   /** In no order. Each body stands here for a moment, and a set would take ten times as long. */
   readonly #works: TimeLimited[] = [];
+  #displaced: TimeLimited[] = [];
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -102,9 +105,17 @@ export class Timeouts {
     const tenants = [...Map.groupBy(works, ({ caller }) => caller?.tenant ?? "")]
       .sort(([left], [right]) => usedBy(left) - usedBy(right));
     const keptCount = Math.floor((1 - ratio) * works.length);
-    for (const work of tenants.flatMap(([, own]) => own).slice(keptCount)) {
+    const isEnding = this.#displaced.length > 0;
+    // This replaces an earlier choice, which would otherwise add to it.
+    this.#displaced = tenants.flatMap(([, own]) => own).slice(keptCount);
+    if (!isEnding) this.#endDisplaced();
+  }
+
+  #endDisplaced(): void {
+    for (const work of this.#displaced.splice(-displacedCountMax)) {
       if (this.#take(work)) work.onDisplaced?.();
     }
+    if (this.#displaced.length > 0) this.#clock.defer(() => this.#endDisplaced());
   }
 
   /** Takes work out. Returns false if it was not there. */

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { connectionOwner } from "../../server/middleware/open_memory.ts";
 import type { WorkerContext } from "../../server/http/context.ts";
 import type { TimeLimited } from "../../server/middleware/timeouts.ts";
 import type { Node } from "../../server/node/node.ts";
@@ -70,8 +71,11 @@ export function heldByPipeline(pipeline: Pipeline): string[] {
     ["watch slots", pipeline.watches.used],
     ["list cursor slots", pipeline.cursors.used],
     ...kinds.map((kind): Count => [timedWork[kind], pipeline.timeouts.countOf(kind)]),
-    ...Object.entries(pipeline.memory)
-      .map(([name, pool]): Count => [`bytes in the pool ${name}`, pool.usedBytes]),
+    // A client may keep an idle connection.
+    ...Object.entries(pipeline.memory).map(([name, { usedBytes, reserved }]): Count => [
+      `bytes in the pool ${name}`,
+      usedBytes - reserved.usedBy(connectionOwner),
+    ]),
   ]);
 }
 

@@ -88,7 +88,10 @@ Deno.test(
     equal(late.status, 200);
     const { open } = h.server.memory;
     using _full = residentSize(resident.displace);
-    for (let count = 0; count < 5; count++) h.clock.advance(1_000);
+    for (let count = 0; count < 5; count++) {
+      h.clock.advance(1_000);
+      await settled();
+    }
     ok(open.usedBytes <= poolBytesMax.open && open.usedBytes > poolBytesMax.open - 2 * watchBytes);
     await problem(await watch("a"), 429, "overloaded");
     const text = late.text();
