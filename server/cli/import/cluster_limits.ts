@@ -1,5 +1,5 @@
 /**
- * Predicts which writes the cluster rejects for their form or size, for `--dry-run`.
+ * Predicts which writes the cluster rejects for their form or size.
  *
  * @module
  */
@@ -14,7 +14,8 @@ export interface LimitOptions {
   readonly client: ServerCalls;
   /** If no cluster is named, the default address is asked only about a value above the default limit. */
   readonly isNamed: boolean;
-  log(text: string): void;
+  /** Without it, a limit that cannot be read is left to the cluster instead of being assumed. */
+  log?(text: string): void;
 }
 
 const timeoutMs = 5_000;
@@ -80,6 +81,7 @@ async function readLimit({ client, log }: LimitOptions): Promise<number> {
   } catch {
     // A preview must also work before the cluster exists, or without access to its metrics.
   }
+  if (log === undefined) return Infinity;
   log(
     `cannot read the cluster's limit on the size of values; assuming ${valueSizeBytesDefault} bytes`,
   );

@@ -33,6 +33,7 @@ export interface ImportOptions extends ServerVerbOptions {
   readonly format?: FileFormat;
   readonly key?: string;
   readonly lastWins?: boolean;
+  readonly keepGoing?: boolean;
   readonly keyPrefix?: string;
   readonly records?: string;
   readonly encoding?: string;
@@ -71,6 +72,7 @@ const scopes: Partial<Record<keyof ImportOptions, readonly string[]>> = {
   format: fileFormats,
   encoding: fileFormats.filter((format) => format !== "deno-kv"),
   lastWins: fileFormats,
+  keepGoing: fileFormats,
   key: ["ndjson", "json", ...tables],
   skipLines: ["ndjson", ...tables],
   records: ["json"],

@@ -12,7 +12,8 @@ import { countRange } from "../support/range_reads.ts";
 import { onSignals } from "../support/signals.ts";
 import { clientOf, rangeClientOf } from "../support/verb_options.ts";
 import { isRegularFile } from "./byte_input.ts";
-import type { InputRecord } from "./changes.ts";
+import { type InputRecord, keyLabel } from "./changes.ts";
+import { rejectionChecker } from "./cluster_limits.ts";
 import { openFileList } from "./file_list.ts";
 import { checkEncoding, lineFormats, openFileSource } from "./file_source.ts";
 import { heapBound } from "./heap_bound.ts";
@@ -201,11 +202,17 @@ function schemeOf(name: string): string | undefined {
   return /^([a-z][a-z\d+]+):\/\//i.exec(name)?.[1].toLowerCase();
 }
 
-/** Returns the error for the losses that a check has found, unless they are accepted. */
+/** Returns the error for the losses or invalid records that a check has found, unless they are accepted. */
 function lossErrorOf(found: ImportReport, { options, report }: Run): CliError | undefined {
-  if (omissionError(found, options) === undefined) return undefined;
+  const isInvalid = found.failedCount > 0 && options.keepGoing !== true;
+  if (!isInvalid && omissionError(found, options) === undefined) return undefined;
   report.adopt(found);
-  return omissionError(report, options);
+  return omissionError(report, options) ?? new CliError(
+    "import_failed",
+    `Cannot import ${
+      grouped(found.failedCount)
+    } of the records. Correct them, or use --keep-going to store the others`,
+  );
 }
 
 /** Returns the error for what an import from a server would lose. */
@@ -224,6 +231,28 @@ async function checkServer(
   return lossErrorOf(found, run);
 }
 
+/** Returns a pipeline that stores nothing, and reports the records that the cluster would reject. */
+function checkingPipeline(
+  { io, options, report }: Run,
+  { seen, onProgress }: { readonly seen?: KeySet; onProgress?(bytes: number): void } = {},
+): ImportPipeline {
+  const check = rejectionChecker({ client: clientOf(io, options), isNamed: false });
+  return new ImportPipeline({
+    ...options,
+    keyPrefix: options.keyPrefix ?? "",
+    report,
+    seen,
+    async apply(changes) {
+      for (const [at, reason] of (await check(changes)).entries()) {
+        const { line, id } = changes[at];
+        if (reason !== undefined) report.fail({ line, key: keyLabel(id), reason });
+      }
+    },
+    onCheckpoint: ({ progress }) => void (progress && onProgress?.(progress)),
+    onError() {},
+  });
+}
+
 /** Reads files or copies of pipes once more, and returns the error for repeated keys or for losses. */
 async function checkFiles(
   names: readonly string[],
@@ -239,15 +268,7 @@ async function checkFiles(
   };
   const source = await openSource(names, silent, undefined);
   const seen = options.lastWins === true ? undefined : new KeySet();
-  const pipeline = new ImportPipeline({
-    ...options,
-    keyPrefix: options.keyPrefix ?? "",
-    report: silent.report,
-    seen,
-    apply: () => Promise.resolve(),
-    onCheckpoint: ({ progress }) => void (progress && onProgress(progress)),
-    onError() {},
-  });
+  const pipeline = checkingPipeline(silent, { seen, onProgress });
   const boundHeap = heapBound();
   try {
     for await (const chunk of source.chunks()) {
@@ -255,6 +276,7 @@ async function checkFiles(
       boundHeap();
       stop.signal.throwIfAborted();
     }
+    await pipeline.flush();
     const lossError = lossErrorOf(silent.report, run);
     if (lossError !== undefined || seen === undefined || pipeline.hasLoggedWrites) return lossError;
     const findings = { isDistinct: false, isLog: false, hasTemplate: false };
@@ -354,10 +376,17 @@ async function transfer(
         bar.update(isHalved ? bytes / 2 : bytes, source.total);
       refuse(await checkFiles(names, run, onProgress));
     }
+    const found = new ImportReport();
+    const examine = async (records: readonly InputRecord[]): Promise<void> => {
+      found.where = report.where;
+      const checking = checkingPipeline({ ...run, report: found });
+      await checking.add({ records });
+      await checking.flush();
+    };
     const check = (repeats: Repeats | undefined): void =>
-      refuse(repeatsErrorOf(repeats) ?? omissionError(report, options));
+      refuse(repeatsErrorOf(repeats) ?? lossErrorOf(found, run) ?? omissionError(report, options));
     const chunks = isStaged && seen !== undefined
-      ? staged(source.chunks(), { keys: seen, keyPrefix, report, check })
+      ? staged(source.chunks(), { keys: seen, keyPrefix, report, examine, check })
       : source.chunks();
     for await (const chunk of chunks) {
       await pipeline.add(chunk);

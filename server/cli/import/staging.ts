@@ -7,7 +7,9 @@
 import { Buffer } from "node:buffer";
 import { setImmediate } from "node:timers/promises";
 import { ignoring } from "../../../storage/env/mod.ts";
+import { valueSizeBytesDefault } from "../../node/defaults.ts";
 import { bytesOfText } from "../../node/values.ts";
+import { keySizeBytesMax } from "../../wire/limits.ts";
 import type { InputRecord } from "./changes.ts";
 import type { KeySet, Repeats } from "./key_set.ts";
 import { noSpaceError } from "./repeated_keys.ts";
@@ -21,6 +23,8 @@ interface StagingOptions {
   readonly keys: KeySet;
   readonly keyPrefix: string;
   readonly report: ImportReport;
+  /** Called in the first pass with the records that may be invalid. */
+  examine(records: readonly InputRecord[]): Promise<void>;
   /** Called between the two passes, with undefined if the keys could not be sorted. Throws to refuse the source. */
   check(repeats: Repeats | undefined): void;
 }
@@ -28,7 +32,7 @@ interface StagingOptions {
 /** Each pass makes up half of the progress. */
 export async function* staged(
   chunks: AsyncIterable<Chunk>,
-  { keys, keyPrefix, report, check }: StagingOptions,
+  { keys, keyPrefix, report, examine, check }: StagingOptions,
 ): AsyncGenerator<Chunk> {
   using spool = new Spool();
   let total = 0;
@@ -40,6 +44,8 @@ export async function* staged(
     } catch (cause) {
       throw noSpaceError(cause);
     }
+    const suspects = chunk.records.filter((record) => mayBeInvalid(record, keyPrefix));
+    if (suspects.length > 0) await examine(suspects);
     if (!spool.add(pack(chunk, report.where))) throw noSpaceError();
     total = chunk.progress ?? total;
     yield { records: [], progress: Math.ceil(total / 2) };
@@ -52,6 +58,14 @@ export async function* staged(
     report.where = where;
     yield { ...chunk, progress: chunk.progress && Math.ceil((total + chunk.progress) / 2) };
   }
+}
+
+/** A document is valid unless a size is wrong. A UTF-16 code unit takes at most three bytes of UTF-8. */
+function mayBeInvalid(record: InputRecord, keyPrefix: string): boolean {
+  if ("reason" in record) return true;
+  const { key, value } = record as { key: string; value: string };
+  return key === "" || 3 * (keyPrefix.length + key.length) > keySizeBytesMax ||
+    3 * value.length > valueSizeBytesDefault;
 }
 
 /** A document is its line, its key and the length of its text. A rejection stays as it is. */

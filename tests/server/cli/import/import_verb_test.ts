@@ -48,7 +48,24 @@ Deno.test("import and export carry every key, value and media type exactly", asy
   });
 });
 
-Deno.test("import names the lines that it could not write, and writes the others", async () => {
+Deno.test("import stores nothing from a source with an invalid record", () =>
+  withNode(async (run) => {
+    const [longKey, longValue] = ["é".repeat(1_025), "é".repeat(600_000)];
+    const lines = [{ key: longKey, value: 1 }, { key: "b", value: longValue }].map((one) =>
+      JSON.stringify(one)
+    );
+    for (const line of ["no json", ...lines]) {
+      for (const flags of [[], ["--key", "{key}"]]) {
+        const stdin = `{"key":"a","value":1}\n${line}\n`;
+        const { exitCode, stderr } = await run(["import", "-", ...flags], { stdin });
+        equal(exitCode, 1);
+        match(stderr, /^line 2: .*Nothing was stored.*--keep-going/s);
+      }
+    }
+    equal((await run(["list", "--count"])).stdout, "0\n");
+  }));
+
+Deno.test("import --keep-going names the lines that it could not write, and writes the others", async () => {
   await withNode(async (run) => {
     const stdin = [
       '{"key":"a","value":1}',
@@ -56,7 +73,7 @@ Deno.test("import names the lines that it could not write, and writes the others
       `{"key":"${"k".repeat(2_049)}","value":1}`,
       '{"key":"b","value":2}',
     ].join("\n");
-    const outcome = await run(["import", "-"], { stdin });
+    const outcome = await run(["import", "-", "--keep-going"], { stdin });
     equal(outcome.exitCode, 1);
     match(outcome.stderr, /^line 2: /m);
     match(outcome.stderr, /^line 3: key_too_large: /m);

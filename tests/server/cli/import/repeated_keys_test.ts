@@ -81,7 +81,14 @@ Deno.test("import --key stores and reports the same with and without its check",
     const rows = Array.from({ length: 2_000 }, (_, id) => `{"id":"é${id}","s":"😀\\n\\ud800"}\n`);
     await Deno.writeTextFile(`${folder}/a.ndjson`, `${rows.join("")}{}\n`);
     await Deno.writeTextFile(`${folder}/b.csv`, 'id,n\nb,"x\ny"\n,1\n');
-    const line = ["import", `${folder}/a.ndjson`, `${folder}/b.csv`, "--key", "{id}"];
+    const line = [
+      "import",
+      `${folder}/a.ndjson`,
+      `${folder}/b.csv`,
+      "--key",
+      "{id}",
+      "--keep-going",
+    ];
     const checked = await run(line);
     match(checked.stderr, /a\.ndjson: line 2001: .*b\.csv: line 4: /s);
     match((await run([...line, "--verify"])).stdout, /2,001 entries: 0 missing, 0 different/);

@@ -264,7 +264,7 @@ Deno.test("import --dry-run rejects the records that the import rejects", () =>
       { keyBase64: "YQ", value: 1 },
       { key: "ttl", value: 1, ttl: "0s" },
     ].map((entry) => JSON.stringify(entry)).join("\n");
-    for (const flags of [["--dry-run"], []]) {
+    for (const flags of [["--dry-run"], ["--keep-going"]]) {
       const { exitCode, stderr } = await run(["import", "-", ...flags], { stdin });
       const lines = [...stderr.matchAll(/^line (\d)/gm)].map(([, line]) => line);
       deepEqual([exitCode, lines.sort().join("")], [1, "2345678"], stderr);
@@ -303,7 +303,7 @@ Deno.test("import reads several files as one source, and resumes among them", ()
     const load = (...flags: string[]) => run(["import", ...files, "--key", "c/{#}", ...flags]);
     equal((await load("--resume", "2:2")).stdout, "imported 1 entries\n");
     equal(JSON.parse((await run(["get", "c/5"])).stdout).city, "Chur");
-    const { stdout, stderr } = await load();
+    const { stdout, stderr } = await load("--keep-going");
     equal(stdout, "imported 4 entries\n");
     match(stderr, /b\.ndjson: line 2: /);
     equal((await run(["list", "--count"])).stdout, "4\n");
