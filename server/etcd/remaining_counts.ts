@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { Span } from "./snapshot.ts";
+import type { KeyRange } from "../node/mod.ts";
 
 /** The last key of a page. */
 export interface PageEnd {
@@ -26,12 +26,12 @@ const idLengthMax = 4_200;
 export class RemainingCounts {
   readonly #counts = new Map<string, number>();
 
-  get(version: number, span: Span): number | undefined {
+  get(version: number, span: KeyRange): number | undefined {
     return this.#counts.get(idOf(version, span));
   }
 
   /** Notes the ranges that the next page may have: clients continue after the last key, or with it. */
-  add(version: number, span: Span, { key, remainingCount, isReverse }: PageEnd): void {
+  add(version: number, span: KeyRange, { key, remainingCount, isReverse }: PageEnd): void {
     if (remainingCount < remainingCountMin) return;
     const [after, from] = isReverse
       ? [{ end: key }, { end: `${key}\0` }]
@@ -50,6 +50,6 @@ export class RemainingCounts {
 }
 
 /** An end is never empty, so the empty text can stand for none. */
-function idOf(version: number, { start, end = "" }: Span): string {
+function idOf(version: number, { start = "", end = "" }: KeyRange): string {
   return `${version} ${start.length} ${start}${end}`;
 }

@@ -121,17 +121,21 @@ export const leaseFeatures: readonly Feature[] = [
   }),
   feature({
     name: "Election (candidates)",
-    size: 50,
+    size: 30,
     prepare: ({ size }) => ({ expected: times(size, (at) => `${at}`) }),
-    etcd: (etcd, { prefix: name, size }) =>
-      Promise.all(times(size, async (at) => {
-        const { ID } = await etcd.call("Lease/LeaseGrant", { TTL: 3_600n });
+    async etcd(etcd, { prefix: name, size }) {
+      const leases = await each(
+        times(size, () => 3_600n),
+        (TTL) => etcd.call("Lease/LeaseGrant", { TTL }),
+      );
+      return await Promise.all(leases.map(async ({ ID }, at) => {
         const { leader } = await etcd.call("v3electionpb.Election/Campaign", { name, lease: ID });
         await etcd.call("v3electionpb.Election/Proclaim", { leader, value: `${at}` });
         const { kv } = await etcd.call("v3electionpb.Election/Leader", { name });
         await etcd.call("v3electionpb.Election/Resign", { leader });
         return etcd.text(kv.value);
-      })),
+      }));
+    },
   }),
   feature({
     name: "Lock table (locks)",

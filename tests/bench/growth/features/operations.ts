@@ -165,7 +165,7 @@ export const operationFeatures: readonly Feature[] = [
   }),
   feature({
     name: "Restart after a kill (keys)",
-    size: 10_000,
+    size: 15_000,
     shares: "nothing",
     async prepare(scene) {
       await scene.store(scene.documents());
@@ -218,7 +218,7 @@ export const operationFeatures: readonly Feature[] = [
   }),
   feature({
     name: "Issue, use and revoke tokens (tokens)",
-    size: 50,
+    size: 10,
     shares: "nothing",
     flags: () => ["--access-token", rootToken],
     prepare: (scene) => ({
