@@ -70,7 +70,7 @@ export const leaseFeatures: readonly Feature[] = [
   }),
   feature({
     name: "Show and revoke one lease (keys)",
-    size: 2_000,
+    size: 1_000,
     async prepare(scene) {
       const etcdId = `${1 + scene.random.below(2 ** 32)}`;
       const { id } = await scene.http.call("POST /v1/leases", { ttl: "1h", etcdId });

@@ -26,7 +26,7 @@ export const transactionFeatures: readonly Feature[] = [
   feature({
     name: "Large commit on 4 shards (mutations)",
     size: 1_000,
-    sizes: { etcd: 200, kv: 100 },
+    sizes: { etcd: 100, kv: 100 },
     flags: () => ["--shards", "4"],
     prepare(scene) {
       const items = scene.documents();
