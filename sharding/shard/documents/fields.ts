@@ -134,9 +134,7 @@ export function* documentInSteps(
 ): Steps<Document | undefined> {
   const json = form === "v8" ? yield* fieldsOfV8InSteps(bytes) : jsonOf(bytes, form);
   yield;
-  const document = parseDocument(json, form);
-  yield;
-  return document;
+  return parseDocument(json, form);
 }
 
 /** Returns the JSON text of a value, without validating it; undefined if its form has none. */
@@ -186,22 +184,35 @@ export function valuesOf(
   return texts === undefined ? values : values.map((value, at) => exactValue(value, texts[at]));
 }
 
-/** As `valuesOf`, for a large document. */
+/**
+ * As `valuesOf`, for a large document. It pauses only for an array or a long string: a parsed document takes up to twenty
+ * times its size, and every paused request would keep one.
+ */
 export function* valuesInSteps(
   field: FieldPath,
   key: string,
   document: Document | undefined,
 ): Steps<FieldValue[]> {
   if (typeof field === "number") return valuesOf(field, key, document);
-  yield;
   const root = rootOf(field, document);
+  if (meetsArray(field, root?.object)) yield;
   const values = yield* mapInSteps(
     gatherItems(field, root?.object, (item) => item),
     fieldValueOf,
+    (value) => typeof value === "string" ? value.length : 0,
   );
   const texts = integerTextsOf(values, field, root);
   if (texts === undefined) return values;
   return yield* mapInSteps(values, (value, at) => exactValue(value, texts[at]));
+}
+
+function meetsArray(field: ValuePath, object: object | undefined): boolean {
+  let item: unknown = object;
+  for (const name of field) {
+    if (typeof item !== "object" || item === null || Array.isArray(item)) break;
+    item = (item as Record<string, unknown>)[name];
+  }
+  return Array.isArray(item);
 }
 
 /** Returns the items of a field again, with the text of each large integer; undefined if none is needed. */

@@ -108,7 +108,7 @@ export class Filter {
       const all = yield* valuesInSteps(field, "", document);
       for (const { test, isNegated } of tests) {
         if (all.some(test) === isNegated) return false;
-        yield;
+        if (all.length > 1) yield;
       }
     }
     return true;

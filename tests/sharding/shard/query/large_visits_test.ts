@@ -1,5 +1,6 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { mock } from "node:test";
+import { documentInSteps, valuesInSteps } from "../../../../sharding/shard/documents/fields.ts";
 import { simulation } from "../../../../storage/env/buggify.ts";
 import { fetchOf } from "../../../support/server/cluster_client.ts";
 import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
@@ -20,12 +21,9 @@ Deno.test("concurrent queries have one large document parsed at a time", async (
       apply(parse, self, [text]): unknown {
         if (text !== body) return parse.call(self, text);
         events.push("parse");
-        return {
-          get n(): number {
-            if (events.at(-1) !== "use") events.push("use");
-            return 1;
-          },
-        };
+        // The query pauses before it reads the elements of an array.
+        const get = (): number => events.at(-1) === "use" ? 1 : events.push("use");
+        return { n: Object.defineProperty([], 0, { get }) };
       },
     }),
   );
@@ -41,4 +39,16 @@ Deno.test("concurrent queries have one large document parsed at a time", async (
   );
   for (const response of responses) equal((await response.json()).entries.length, 1);
   deepEqual(events, ["parse", "use", "parse", "use", "parse", "use"]);
+});
+
+Deno.test("nothing pauses between parsing a document and reading a field outside its arrays", () => {
+  const bytes = new TextEncoder().encode('{"at":{"n":1},"items":[{"n":2}]}');
+  const parsing = documentInSteps(bytes, "json");
+  const spy = mock.method(JSON, "parse");
+  let step = parsing.next();
+  while (spy.mock.callCount() === 0 && !step.done) step = parsing.next();
+  spy.mock.restore();
+  ok(step.done);
+  deepEqual(valuesInSteps(["at", "n"], "", step.value).next(), { done: true, value: [1] });
+  equal(valuesInSteps(["items", "n"], "", step.value).next().done, false);
 });
