@@ -67,6 +67,8 @@ import type { QueryStep, StepResult } from "./step_messages.ts";
 
 /** A walk looks at the clock after so many bytes: one large value takes as long as many small ones. */
 const sizeBytesPerLook = 16_384;
+/** The first step of a query ends at a large value once it has examined this much. */
+export const unreservedSizeBytesMax = 524_288;
 /** Visits before another attempt to drain a cursor that yielded nothing. */
 const visitsPerDrain = 8;
 /** A larger value is examined in steps. */
@@ -309,7 +311,10 @@ export class Examiner {
   }
 
   *#endVisitAfter(entry: WalkedEntry, match: Steps<boolean>): Steps {
+    const sizeBytes = this.#sizeBytes;
     this.#endVisit(entry.key, yield* match);
+    // The first step has no reservation, so it leaves further large values to the next.
+    if (this.#step.course === undefined && sizeBytes >= unreservedSizeBytesMax) this.#isFull = true;
   }
 
   #endVisit(entryKey: string, isMatch: boolean): true {

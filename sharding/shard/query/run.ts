@@ -19,6 +19,7 @@ import type { QueryOptions, QueryResult } from "../api/database.ts";
 import { checkDeadline } from "../model/failures.ts";
 import { commonRange, type KeyRange } from "../model/key_codec.ts";
 import { compareValues, type FieldValue } from "../documents/fields.ts";
+import { unreservedSizeBytesMax } from "./examiner.ts";
 import { type Frontier, hasPassed, itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
 import type { QueryStep, ShardPosition, StepResult } from "./step_messages.ts";
 import type { TieScan } from "./ties.ts";
@@ -171,7 +172,9 @@ export async function runQuery(
         (ranking.kept.length + (totals?.groupCount ?? groups.size)) * itemSizeBytes +
         (totals?.sizeBytes ?? 0);
       // A long query counts with room for its next round. That also bounds the number of them.
-      const roomBytes = roundCount > 0 ? roundSizeBytesMax : 0;
+      const isLong = roundCount > 0 ||
+        (open.has(progress) && result.examinedBytes >= unreservedSizeBytesMax);
+      const roomBytes = isLong ? roundSizeBytesMax : 0;
       options.onStep?.(ranking.sizeBytes + groupsSizeBytes + itemsSizeBytes + roomBytes);
     }));
     if (mustRestart) return await runQuery(range, options, { lanes, clock });

@@ -2,6 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { mock } from "node:test";
 import { documentInSteps, valuesInSteps } from "../../../../sharding/shard/documents/fields.ts";
 import { simulation } from "../../../../storage/env/buggify.ts";
+import { Reservation } from "../../../../storage/env/mod.ts";
 import { fetchOf } from "../../../support/server/cluster_client.ts";
 import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
 
@@ -51,4 +52,30 @@ Deno.test("nothing pauses between parsing a document and reading a field outside
   ok(step.done);
   deepEqual(valuesInSteps(["at", "n"], "", step.value).next(), { done: true, value: [1] });
   equal(valuesInSteps(["items", "n"], "", step.value).next().done, false);
+});
+
+Deno.test("a query reserves memory for a round before it examines a second large document", async () => {
+  await using cluster = await loneNode(1, { segmentSizeBytes: 4_194_304 });
+  const { scheduler } = cluster.member();
+  const send = fetchOf(cluster);
+  const body = JSON.stringify({ pad: "x".repeat(600_000), n: 1 });
+  const headers = { "content-type": "application/json" };
+  for (const key of "abc") {
+    await scheduler.until(send(`http://localhost/v1/kv/${key}`, { method: "PUT", headers, body }));
+  }
+  const events: string[] = [];
+  const { parse } = JSON;
+  const { tryGrow } = Reservation.prototype;
+  using _ = { [Symbol.dispose]: (): void => mock.restoreAll() };
+  mock.method(JSON, "parse", (text: string) => {
+    if (text === body) events.push("parse");
+    return parse(text);
+  });
+  mock.method(Reservation.prototype, "tryGrow", function (this: Reservation, sizeBytes: number) {
+    if (sizeBytes >= 4_194_304) events.push("reserve");
+    return tryGrow.call(this, sizeBytes);
+  });
+  const response = await scheduler.until(send("http://localhost/v1/kv?where=n>0&keys_only"));
+  equal((await response.json()).entries.length, 3);
+  deepEqual(events.slice(0, 3), ["parse", "reserve", "parse"]);
 });
