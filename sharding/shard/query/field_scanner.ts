@@ -37,8 +37,6 @@ const [letterF, letterN, letterT] = latin1Bytes("fnt");
 
 /** Reads some fields from one document after another. */
 export class FieldScanner {
-  /** Set if a path has met an array in the last document. */
-  hasArray = false;
   /** The index of a path is its bit in a mask. */
   readonly #paths: readonly ValuePath[];
   /** The segments of each path in UTF-8. */
@@ -52,6 +50,8 @@ export class FieldScanner {
   /** Three numbers for each value found: the mask of its paths, its start and its end. */
   readonly #items: number[] = [];
   #itemsEnd = 0;
+  /** The paths that have met an array. */
+  #arrayMask = 0;
   #bytes: Uint8Array = new Uint8Array(0);
 
   constructor(fields: readonly FieldPath[]) {
@@ -76,7 +76,7 @@ export class FieldScanner {
     if (this.#endMasks[0] !== 0) return false;
     this.#bytes = bytes;
     this.#itemsEnd = 0;
-    this.hasArray = false;
+    this.#arrayMask = 0;
     const end = this.#objectEnd(start, (1 << this.#paths.length) - 1, 0, 0);
     // The scan of a truncated document continues into the bytes after it.
     return end === to || (end >= 0 && end < to && spaceEnd(bytes, end) >= to);
@@ -125,6 +125,11 @@ export class FieldScanner {
     return shortNumberAt(this.#bytes, items[1], items[2]);
   }
 
+  /** Returns whether the path of a field has met an array in the accepted document. */
+  meetsArray(field: FieldPath): boolean {
+    return typeof field !== "number" && (this.#arrayMask & this.#bitOf(field)) !== 0;
+  }
+
   #bitOf(field: ValuePath): number {
     let index = 0;
     while (index < this.#paths.length && this.#paths[index] !== field) index++;
@@ -146,7 +151,7 @@ export class FieldScanner {
     if (depth > jsonDepthMax) return declined;
     const first = bytes[start];
     if (first === arrayStart) {
-      this.hasArray = true;
+      this.#arrayMask |= mask;
       return this.#arrayEnd(start, mask, nameCount, depth, isNested);
     }
     const ended = mask & this.#endMasks[nameCount];

@@ -80,7 +80,6 @@ export function scannedInputOf(
   key: string,
   scanner: FieldScanner,
 ): TotalsInput | undefined {
-  if (scanner.hasArray && sharedPathsOf(totals).length > 0) return undefined;
   const { groupBy, measures } = totals;
   const operands = new Array<Operand[]>(measures.length);
   for (let place = 0; place < measures.length; place++) {
@@ -91,6 +90,7 @@ export function scannedInputOf(
   }
   const groupValues = new Array<FieldValue[]>(groupBy.length);
   for (let place = 0; place < groupBy.length; place++) {
+    if (scanner.meetsArray(groupBy[place]) && sharedPathsOf(totals).length > 0) return undefined;
     const values = scanner.valuesOf(groupBy[place], key);
     groupValues[place] = values.length === 1
       ? values
