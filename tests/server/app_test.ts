@@ -166,11 +166,13 @@ Deno.test("bytes of bodies in memory are bounded, and given back", async () => {
   };
   const first = h.send("POST", "/v1/batch", { body: text, headers });
   await entered.promise;
-  const large = { body: "x".repeat(1_000_000), headers: { "content-length": "1000000" } };
-  await problem(await afterWaiting(h, h.send("PUT", "/v1/kv/a", large)), 429, "overloaded");
+  // A much smaller body would fit into the margin of the pool.
+  const body = text.slice(0, 8_000_000);
+  const large = { body, headers: { ...headers, "content-length": String(body.length) } };
+  await problem(await afterWaiting(h, h.send("POST", "/v1/batch", large)), 429, "overloaded");
   gate.resolve();
   equal((await first).status, 200);
-  equal((await h.send("PUT", "/v1/kv/a", large)).status, 200);
+  equal((await h.send("POST", "/v1/batch", large)).status, 200);
 });
 
 const failures: [ShardErrorCode, number, string][] = [

@@ -103,7 +103,7 @@ export const build: CommandKind<Build> = {
         if (step.takesClaims) {
           const value = yield* readForBuild(index, key, envelope);
           if (commit.isShared || !addFreeClaims(owners, value, commit)) {
-            coverageMark("race lost: index build step");
+            coverageMark("race lost: index build free claim");
             position = cursor.key;
             break;
           }

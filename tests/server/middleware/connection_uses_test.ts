@@ -1,5 +1,6 @@
 import { equal } from "node:assert/strict";
 import { Reservation } from "../../../storage/env/mod.ts";
+import { residentSize } from "../../support/resident_size.ts";
 import { withFronts } from "../../support/server/application.ts";
 import { harness } from "../../support/server/harness.ts";
 import { settled } from "../../support/server/held_calls.ts";
@@ -7,6 +8,7 @@ import { settled } from "../../support/server/held_calls.ts";
 Deno.test(
   "a large upload waits for memory only if it has its connection to itself, whatever its Host",
   withFronts(0, async () => {
+    using _ = residentSize(0);
     const h = harness({ memoryLimitBytes: 2 ** 29 });
     const { uploads } = h.server.memory;
     using full = new Reservation(uploads, "");

@@ -95,11 +95,16 @@ Deno.test(
 Deno.test("a large error is refused like any large response, and its request ends", async () => {
   const h = await withValue(size);
   const unread = await reader(h);
+  const error = new RequestError("invalid_request", "Invalid", { key: "x".repeat(size) });
+  h.database.get = () => Promise.reject(error);
   // The first fails at once, and the second after a wait.
-  h.database.getNow = () => undefined;
-  h.database.get = () => Promise.reject(new RequestError("invalid_request", "x".repeat(size)));
-  for (const path of [`/v1/kv/a?${"x".repeat(size / 2)}=1`, "/v1/kv/a"]) {
-    await problem(await h.send("GET", path), 429, "overloaded");
+  for (
+    const getNow of [() => {
+      throw error;
+    }, () => undefined]
+  ) {
+    h.database.getNow = getNow;
+    await problem(await h.send("GET", "/v1/kv/a"), 429, "overloaded");
   }
   deepEqual(h.servers.filter(({ inWorkCount }) => inWorkCount > 0), []);
   await unread.cancel();

@@ -32,7 +32,12 @@ export const jobRaces: Readonly<Record<JobName, readonly string[] | string>> = {
   ttl_expiry: unconditional,
   retention: unconditional,
   lease_expiry: ["lease sweep", "lease removal"],
-  index_build: ["index build step", "index build claim", "index build end"],
+  index_build: [
+    "index build step",
+    "index build free claim",
+    "index build claim",
+    "index build end",
+  ],
   index_upgrade: ["index upgrade"],
   index_cleanup: ["claim sweep"],
   partition_drop: ["partition drop"],

@@ -43,7 +43,10 @@ Deno.test("dispatch() divides a size limit among placed shards", async () => {
   const empty = { conflicts: [], hasMore: false, version: 7 };
   const { sent, context } = twoShards(() => Promise.resolve(empty));
   deepEqual(await dispatch(rangeReads.conflicts, page, context), empty);
-  deepEqual(sent, Array(2).fill('conflicts {"range":{},"limit":5,"sizeBytesMax":50,"at":7}'));
+  deepEqual(
+    sent,
+    Array(2).fill('conflicts {"range":{},"limit":5,"sizeBytesMax":50,"at":7,"mayDefer":true}'),
+  );
 });
 
 Deno.test("A key read goes to a replica if shards are placed while it waits for its version", async () => {
