@@ -31,7 +31,9 @@ export interface PlacedHoldsConfig {
   /** Returns the shards that may have keys of a range. */
   shardsOf(
     range: KeyRange,
-  ): readonly Pick<PlacedShard, "closedVersion" | "horizons" | "abandoned" | "siteName">[];
+  ): readonly (Pick<PlacedShard, "closedVersion" | "horizons" | "abandoned"> & {
+    readonly siteName?: string;
+  })[];
   versionNow(): number;
   /** The shards that follow an archive. */
   readonly following: { readonly size: number };
