@@ -36,6 +36,7 @@ import { firstKeyOfRequest } from "../shard/model/request_memory.ts";
 export class MergedStore implements ReadStore {
   #map: ShardMap;
   #stores: readonly ReadStore[];
+  readonly #held: HeldBlocks = { sizeBytes: 0 };
 
   /** @param stores The trees of the shards, in order. */
   constructor(map: ShardMap, stores: readonly ReadStore[]) {
@@ -111,7 +112,9 @@ export class MergedStore implements ReadStore {
 
   cursor(range: StoreRange): StoreCursor {
     const only = this.#onlyStoreOf(range);
-    return only === undefined ? new MergedCursor(this.#stores, range) : only.cursor(range);
+    return only === undefined
+      ? new MergedCursor(this.#stores, range, this.#held)
+      : only.cursor(range);
   }
 
   *hasWrites(span: Parameters<Engine["hasWrites"]>[0]): Steps<boolean | undefined> {
@@ -179,7 +182,12 @@ interface Source {
   isUnloaded: boolean;
 }
 
-/** Cursors that wait for their turn keep so many bytes of large blocks together. The others read theirs again. */
+/** The large blocks that all merged cursors of a store keep for the shards that wait for their turn. */
+interface HeldBlocks {
+  sizeBytes: number;
+}
+
+/** Further shards read their block again. */
 const heldBytesMax = 8 * 1_048_576;
 const largeValueBytes = 65_536;
 
@@ -212,12 +220,13 @@ class MergedCursor implements StoreCursor {
   valueStart = 0;
   valueEnd = 0;
   readonly #sources: Source[] = [];
-  #heldBytes = 0;
+  readonly #held: HeldBlocks;
   readonly #precedes: (left: Source, right: Source) => boolean;
   /** Undefined until every cursor has found its first key. After that only the first one moves, or pauses. */
   #heap: Heap<Source> | undefined;
 
-  constructor(stores: readonly ReadStore[], range: StoreRange) {
+  constructor(stores: readonly ReadStore[], range: StoreRange, held: HeldBlocks) {
+    this.#held = held;
     const byKey = range.reverse === true ? descends : ascends;
     this.#precedes = range.isUnordered === true ? byShard : byKey;
     try {
@@ -253,7 +262,11 @@ class MergedCursor implements StoreCursor {
     this.isValid = false;
     this.isPaused = false;
     this.#heap = undefined;
-    for (const { cursor } of this.#sources) cursor.close();
+    for (const source of this.#sources) {
+      this.#held.sizeBytes -= source.heldBytes;
+      source.heldBytes = 0;
+      source.cursor.close();
+    }
   }
 
   /** Returns false if a cursor is paused: it may be on its way to a key before those of the others. */
@@ -287,11 +300,11 @@ class MergedCursor implements StoreCursor {
   #limitBlocks(source: Source): void {
     const { cursor } = source;
     const loadedBytes = cursor.isPaused ? 0 : cursor.loadedBytes ?? 0;
-    this.#heldBytes -= source.heldBytes;
+    this.#held.sizeBytes -= source.heldBytes;
     source.heldBytes = 0;
     if (loadedBytes === 0) return;
-    if (cursor.isValid && this.#heldBytes + loadedBytes <= heldBytesMax) {
-      this.#heldBytes += source.heldBytes = loadedBytes;
+    if (cursor.isValid && this.#held.sizeBytes + loadedBytes <= heldBytesMax) {
+      this.#held.sizeBytes += source.heldBytes = loadedBytes;
       return;
     }
     source.isUnloaded = cursor.isValid;

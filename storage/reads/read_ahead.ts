@@ -8,7 +8,8 @@
  *
  *  1. Blocks are unpinned only after the scan has advanced, so it makes progress without any block cache.
  *  2. A scan that exceeds its budget without advancing takes its next step synchronously.
- *  3. Windows shrink to one block as the scans of a thread use up their shared memory.
+ *  3. Windows shrink to one block as the scans of a thread use up their shared memory. Once it is used up, a task
+ *     loads large blocks for one of its scans at a time, and the others miss again after its pause.
  *
  * @module
  */
@@ -95,6 +96,7 @@ export class ReadAhead implements MissHandler, Disposable {
       this.#releaseTablesBehind(reachedKey);
       for (const { table, block } of misses) this.#releaseAllButNeighbors(table, block);
     }
+    if (this.#task?.isWaiting && misses.some(exceedsSharedMemory)) return;
     const loads = misses.map(({ table, block }) =>
       this.#isOverBudget ? undefined : this.#loadWindow(table, block)
     );
@@ -237,6 +239,13 @@ function unpin(table: SstableReader, window: Window): void {
   window.pins.release();
   addSharedBytes(table, -window.pinnedBytes);
   window.pinnedBytes = 0;
+}
+
+function exceedsSharedMemory({ table, block }: { table: SstableReader; block: number }): boolean {
+  if (block === metadataBlock || !table.hasMetadata) return false;
+  const { sizeBytes } = table.index.handleOf(block);
+  return sizeBytes > windowSizeBytesMax &&
+    addSharedBytes(table, 0) + sizeBytes > sharedSizeBytesMax;
 }
 
 /** Returns the new total. */

@@ -3,6 +3,7 @@ import { BlockLoads } from "../../../storage/cache/block_loads.ts";
 import { ReadAheadBuffer } from "../../../storage/cache/read_ahead_buffer.ts";
 import type { DiskFile } from "../../../storage/env/mod.ts";
 import { ReadAhead } from "../../../storage/reads/read_ahead.ts";
+import { ReadTask } from "../../../storage/reads/read_task.ts";
 import type { SstableReader } from "../../../storage/reads/sstable_reader.ts";
 
 const sizeBytes = 300_000;
@@ -34,4 +35,26 @@ Deno.test("A scan pins two large blocks of a table", async () => {
     await readAhead.load(`k${block}`);
   }
   deepEqual(blocks.filter((block) => loads.get(block) !== undefined), [3, 4]);
+});
+
+Deno.test("The scans of one task pin large blocks only within the shared memory", async () => {
+  const policy = {};
+  const index = { blockCount: 1, handleOf, find: () => 1 };
+  using task = new ReadTask();
+  using stack = new DisposableStack();
+  const scans = Array.from({ length: 200 }, () => {
+    const loads = new BlockLoads(file);
+    const table = { ...index, index, loads, policy, hasMetadata: true, isResident: () => false };
+    const readAhead = stack.use(new ReadAhead({}, task));
+    return () => {
+      readAhead.add(table as unknown as SstableReader, 0);
+      task.waitFor(readAhead.load());
+      return loads.get(0) !== undefined;
+    };
+  });
+  const deferred = scans.filter((scan) => !scan());
+  equal(scans.length - deferred.length, Math.floor(2 ** 24 / sizeBytes));
+  await task.pause();
+  equal(deferred.filter((scan) => scan()).length, 1);
+  await task.pause();
 });
