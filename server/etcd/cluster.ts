@@ -52,8 +52,10 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
     traits: traits.localRead,
     async handle(call) {
       await call.read("Empty");
-      const { cluster, node } = call.exchange.context;
+      const { cluster, node, clock } = call.exchange.context;
       const { revision, failure } = await probe(call.exchange);
+      // Concurrent calls share the probe, and would then all collect the statistics in one turn.
+      if (clock.isTurnSpent?.(clock.monotonicMs()) === true) await clock.yield();
       const { liveBytes = 0, historyBytes = 0, freeBytes } = diskFigures(node.statistics()) ?? {};
       // etcdctl divides by the size.
       const usedBytes = Math.max(1, liveBytes);

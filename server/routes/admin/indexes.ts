@@ -43,6 +43,7 @@ import {
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { runDeclaration } from "../keys/commands.ts";
 import { jobResponse, type Jobs, progressSchema, type Work } from "./jobs.ts";
+import { oneAtATime } from "./one_at_a_time.ts";
 import { checkPrefix } from "./partitions.ts";
 import { spelledFields } from "../keys/query.ts";
 
@@ -100,6 +101,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs) {
     const all = [...told.values()].flat();
     return versions.map((version) => joinedIndexFigures(all, version));
   };
+  const inTurn = oneAtATime();
   return tagged("Indexes", [
     route({
       method: "GET",
@@ -113,7 +115,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs) {
       async handle(exchange) {
         const catalog = await database.catalog({ deadlineMs: exchange.deadlineMs });
         const indexes = listedIndexes(catalog);
-        const figures = await measure(indexes, exchange.deadlineMs);
+        const figures = await inTurn(exchange, () => measure(indexes, exchange.deadlineMs));
         const shown = indexes.map((index, place) => ({
           ...indexObject(index, figures[place]),
           createdAt: timeText(index.createdAt),

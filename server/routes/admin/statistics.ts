@@ -16,6 +16,7 @@ import { checkKey, encodedBytes, keyText, plainBytes, prefixDetails } from "../.
 import { timeoutMsMax } from "../../wire/limits.ts";
 import { described, durationSchema, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
+import { oneAtATime } from "./one_at_a_time.ts";
 import { readPrefix } from "./vacuum.ts";
 import { ageText } from "../../wire/times.ts";
 import { responseNumber } from "../../wire/numbers.ts";
@@ -49,6 +50,7 @@ export const statisticsSchema = objectSchema("Statistics", {
 /** Routes of statistics. */
 export function statisticsRoutes(context: AppContext, jobs: Jobs) {
   const { node, clock } = context;
+  const inTurn = oneAtATime();
   const question = new NodeQuestion(context, {
     kind: "analyze",
     answer: (prefix: string) => node.analyze(prefix),
@@ -90,7 +92,8 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs) {
       answer: statisticsSchema,
       problems: [...readProblems, "key_too_large", "upgrading"],
       async handle(exchange, { prefix = "" }) {
-        const found = await node.prefixStatistics(prefix && checkKey(prefix), exchange);
+        const checked = prefix && checkKey(prefix);
+        const found = await inTurn(exchange, () => node.prefixStatistics(checked, exchange));
         return exchange.answerObject({
           entries: found.entryCount,
           bytes: found.sizeBytes,
