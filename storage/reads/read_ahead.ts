@@ -96,9 +96,9 @@ export class ReadAhead implements MissHandler, Disposable {
       this.#releaseTablesBehind(reachedKey);
       for (const { table, block } of misses) this.#releaseAllButNeighbors(table, block);
     }
-    if (this.#task?.isWaiting && misses.some(exceedsSharedMemory)) return;
+    const isDeferred = this.#task?.isWaiting === true && misses.some(exceedsSharedMemory);
     const loads = misses.map(({ table, block }) =>
-      this.#isOverBudget ? undefined : this.#loadWindow(table, block)
+      isDeferred || this.#isOverBudget ? undefined : this.#loadWindow(table, block)
     );
     this.#stalledCount++;
     await Promise.all(loads);
