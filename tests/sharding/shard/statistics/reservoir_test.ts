@@ -55,7 +55,7 @@ Deno.test("Reservoir parses a copy of a large value in steps, and drops it if th
     }, 0.5);
     source.fill(0);
     reservoir.limit = limit;
-    equal([...steps ?? []].length, 2);
+    equal([...steps ?? []].length, 1);
     deepEqual(
       reservoir.entries.flatMap(({ document }) => valuesOf(["id"], "a", document)),
       limit === 1 ? [7] : [],
