@@ -277,7 +277,9 @@ async function checkFiles(
       stop.signal.throwIfAborted();
     }
     await pipeline.flush();
-    const lossError = lossErrorOf(silent.report, run);
+    // The writes that precede a drop in a log must be stored before the operator repeats the drop.
+    const keepGoing = options.keepGoing === true || pipeline.hasLoggedWrites;
+    const lossError = lossErrorOf(silent.report, { ...run, options: { ...options, keepGoing } });
     if (lossError !== undefined || seen === undefined || pipeline.hasLoggedWrites) return lossError;
     const findings = { isDistinct: false, isLog: false, hasTemplate: false };
     return reportRepeats(report, { ...findings, repeats: pipeline.repeats() });
