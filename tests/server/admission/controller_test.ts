@@ -112,16 +112,23 @@ Deno.test("admission: a queued write is dropped once its client or its token is 
   equal(calls.count, before);
 });
 
-const multiplexed = { "content-length": "500000" };
-const large = { ...multiplexed, host: "localhost" };
+const large = { "content-length": "500000", host: "localhost" };
 
-function upload(
-  h: Harness,
-  pull: (controller: ReadableStreamDefaultController) => void,
-  headers = large as object,
-) {
+function upload(h: Harness, pull: (controller: ReadableStreamDefaultController) => void) {
   const body = new ReadableStream({ pull }, { highWaterMark: 0 });
-  return put(h, "k", headers, { body });
+  return put(h, "k", large, { body });
+}
+
+/** Returns a function that uploads on a connection which other requests use meanwhile. */
+function http2Of(h: Harness): (body: BodyInit) => Promise<Response> {
+  const completed = new Promise<void>(() => {});
+  const connection = { remoteAddr: { hostname: "127.0.0.1", port: 1 }, completed };
+  for (const { connections } of h.servers) connections.add(connection);
+  return async (body) =>
+    await h.handle(
+      new Request("http://127.0.0.1/v1/kv/k", { method: "PUT", headers: large, body }),
+      connection,
+    );
 }
 
 Deno.test("admission: large bodies stay unread while they wait", async () => {
@@ -160,14 +167,15 @@ Deno.test("admission: a small upload passes a queue of large ones", async () => 
 
 Deno.test("admission: a slow upload over HTTP/2 counts its read buffer, or the bytes that have arrived", async () => {
   const h = harness();
+  const send = http2Of(h);
   let count = 0;
   const slow = await flood(() => {
     const arrived = new Uint8Array(count++ % 2 === 0 ? 1_000 : 100_000);
     const body = new ReadableStream({ start: (stream) => stream.enqueue(arrived) });
-    return put(h, "k", multiplexed, { body });
+    return send(body);
   }, 200);
   equal(h.server.memory.uploads.usedBytes, 100 * (65_536 + 100_000));
-  equal((await put(h, "k", multiplexed, { body: new Uint8Array(500_000) })).status, 200);
+  equal((await send(new Uint8Array(500_000))).status, 200);
   await pass(h, 6_000);
   ok((await Promise.all(slow)).every(({ status }) => status === 408));
   equal(h.server.memory.uploads.usedBytes, 0);
@@ -175,7 +183,8 @@ Deno.test("admission: a slow upload over HTTP/2 counts its read buffer, or the b
 
 Deno.test("admission: in a crowded pool, HTTP/2 uploads reserve ahead for only a second", async () => {
   const h = harness({ bodySizeBytesInFlightMax: 70_000_000 });
-  const silent = await flood(() => upload(h, () => {}, multiplexed), 150);
+  const send = http2Of(h);
+  const silent = await flood(() => send(new ReadableStream()), 150);
   ok(h.server.memory.uploads.usedBytes > 20_000_000);
   await pass(h, 1_000);
   equal(h.server.memory.uploads.usedBytes, 150 * 65_536);
@@ -187,12 +196,8 @@ Deno.test("admission: over HTTP/2 an upload is read or refused at once", async (
   const h = harness({ bodySizeBytesInFlightMax: 70_000_000 });
   const calls = heldUp(h, "run");
   const chunk = new Uint8Array(500_000);
-  const http2 = { remoteAddr: { hostname: "127.0.0.1", port: 1 }, completed: Promise.resolve() };
-  const init = { method: "PUT", headers: multiplexed, body: chunk };
-  const sent = await flood(
-    async () => await h.handle(new Request("http://127.0.0.1/v1/kv/k", init), http2),
-    200 * servingCount(),
-  );
+  const send = http2Of(h);
+  const sent = await flood(() => send(chunk), 200 * servingCount());
   let refusedCount = 0;
   for (const one of sent) one.then(({ status }) => status === 429 && refusedCount++);
   await settled();

@@ -85,7 +85,7 @@ Deno.test("vacuum that drops nothing says what may keep deleted keys", async () 
     await run(["put", "tmp/1", "a"]);
     await run(["del", "tmp/1"]);
     match((await run(["vacuum"])).stdout, /dropped │ 0 [^]*`ankylo retention set PREFIX 0s`/);
-    await run(["retention", "set", "tmp/", "0s"]);
+    await run(["retention", "set", "tmp/", "0s", "--yes"]);
     match((await run(["vacuum"])).stdout, /dropped │ [1-9][^]*┘\n$/);
   });
 });

@@ -55,7 +55,7 @@ Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLong
             authorization: `Bearer ${environment.ANKYLO_TOKEN}`,
             "content-type": "application/json",
           },
-          body: JSON.stringify({ step: "abort", clusterId: "", id: 1 }),
+          body: JSON.stringify({ step: "abort", clusterId: "any", id: 1 }),
         });
         equal((await response.json()).field, "force");
       }, { follow: archive, accessToken: westToken });

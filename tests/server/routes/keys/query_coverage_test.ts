@@ -31,7 +31,15 @@ const forms: readonly (readonly [contentType: string, spell: (json: string) => s
 const conditions = ["", "where=a=1&", "where=a>=0&", "where=a:1,2,x&", "where=!a&", "where=a!=1&"];
 const shapes = [
   ...["count_only", "group=a", "group=b", "group=b,a", "group=/2,a", "group=/2,/4"],
-  ...["group=a&sum=a&max=a", "limit=7", "exact", "order=-a", "select=a", "select=b&order=a"],
+  ...[
+    "group=a&sum=a&max=a",
+    "group=b&sum=a&max=a",
+    "limit=7",
+    "exact",
+    "order=-a",
+    "select=a",
+    "select=b&order=a",
+  ],
 ];
 
 // Guarantee: QRY-1
@@ -63,6 +71,10 @@ Deno.test(
         cluster.world.scheduler.until(
           fetch(`http://127.0.0.1/v1/kv?prefix=c/&at=${at}&${query}`).then(async (response) => {
             const text = await response.text();
+            // A group cannot share an array with an operand.
+            if (
+              query.includes("group=a&sum=a") && /reach into one array/.test(text)
+            ) return "refused";
             equal(response.status, 200, `${query}: ${text}`);
             return text.replace(/"cursor":"[^"]*"/, "");
           }),
