@@ -9,6 +9,7 @@ import http2 from "node:http2";
 import type { Readable } from "node:stream";
 import { framed } from "../../server/etcd/call.ts";
 import { encodeMessage, type MessageName } from "../../server/etcd/messages.ts";
+import { openSizes } from "../../server/middleware/open_memory.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { message } from "../server/kv_connect/kv_client.ts";
 import { freePorts } from "../support/free_ports.ts";
@@ -213,7 +214,12 @@ Deno.test({
           stack.dispose();
           await until(
             "empty pools",
-            async () => await metric(`memory_pool_bytes{pool="(?!etcd_connections)`) === 0,
+            // A cursor outlasts its request, and the etcd port keeps a connection to itself.
+            async () =>
+              [0, openSizes.etcdConnection].includes(
+                await metric(`memory_pool_bytes{pool="(?!etcd_connections)`) -
+                  openSizes.cursor * await metric("http_cursors_held"),
+              ),
           );
         });
       }
