@@ -364,6 +364,41 @@ export const knownFailures: readonly KnownFailure[] = [
     },
   },
   {
+    change: "`import` checks its source before it stores anything",
+    tests: {
+      "tests/server/cli/import/import_verb_test.ts": [
+        "import names the lines that it could not write, and writes the others",
+      ],
+      "tests/server/cli/import/run_test.ts": [
+        "an interrupted import drops its partial line and can resume",
+        "import --dry-run rejects the records that the import rejects",
+        "import reads several files as one source, and resumes among them",
+      ],
+    },
+  },
+  {
+    change: "even for a first rule that keeps less than the default",
+    tests: {
+      "tests/server/cli/admin/retention_verb_test.ts": ["retention rules come and go on a node"],
+      "tests/server/cli/admin/vacuum_verb_test.ts": [
+        "vacuum that drops nothing says what may keep deleted keys",
+      ],
+      "tests/server/cli/undo/sources_test.ts": [
+        "without an archive, undo reaches as far back as the retention of all its keys",
+      ],
+    },
+  },
+  {
+    // The test reads private fields of the former single limit.
+    change: "have limits of their own",
+    edits: {
+      "tests/client/python/test_cancellation.py": [
+        ["not call._limits.is_background", 'call._limits.lane == "calls"'],
+        ["call_slots()", 'lanes()["calls"]'],
+      ],
+    },
+  },
+  {
     change: "`import` fails for repeated keys",
     tests: {
       "tests/server/cli/backup/leased_keys_test.ts": [
