@@ -79,7 +79,7 @@ export const build: CommandKind<Build> = {
     const { store, version, locks, catalog } = commit;
     const index = indexOfVersion(catalog, step.indexVersion);
     if (index?.position !== step.position || !isBeingBuilt(index)) {
-      coverageMark("race lost: index build step");
+      markLostRace();
       return commit.committed();
     }
     let { arrayFields } = index;
@@ -103,7 +103,7 @@ export const build: CommandKind<Build> = {
         if (step.takesClaims) {
           const value = yield* readForBuild(index, key, envelope);
           if (commit.isShared || !addFreeClaims(owners, value, commit)) {
-            coverageMark("race lost: index build free claim");
+            markLostRace();
             position = cursor.key;
             break;
           }
@@ -122,3 +122,7 @@ export const build: CommandKind<Build> = {
     return commit.committed();
   },
 };
+
+function markLostRace(): void {
+  coverageMark("race lost: index build step");
+}

@@ -30,7 +30,7 @@ export const catalogRaces: readonly RaceScenario[] = [
     equal(await checkedEntryCount(cluster), 2);
   }),
   {
-    race: "index build free claim",
+    race: "index build step",
     when: "another key takes a claim that was free",
     async run(race) {
       using cluster = await RaceCluster.open({ roles: ["data", "data"], shardCount: 1 });

@@ -34,7 +34,6 @@ export const jobRaces: Readonly<Record<JobName, readonly string[] | string>> = {
   lease_expiry: ["lease sweep", "lease removal"],
   index_build: [
     "index build step",
-    "index build free claim",
     "index build claim",
     "index build end",
   ],
