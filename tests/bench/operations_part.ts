@@ -83,7 +83,7 @@ async function start(
   using client = Deno.createHttpClient({ caCerts: [ca], http2: false });
   const api = new Api({ url: server.url, token: rootToken, timeout: "1m", client });
   await fillForOperations(api);
-  const rights = applicationPrefixes.map((prefix) => ({ prefix, partial: true, can: "write" }));
+  const rights = applicationPrefixes.map((prefix) => ({ prefix, can: "write" }));
   const { token } = await api.json<{ token: string }>("POST", "/v1/admin/tokens", {
     body: { name: "shop", rights },
   });
