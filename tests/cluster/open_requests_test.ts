@@ -177,7 +177,7 @@ async function startNode(
         await (tls ? Deno.connectTls({ ...address, caCerts }) : Deno.connect(address)),
       );
     },
-    /** Repeats a request only if its connection fails, as one does that is closed for being idle. */
+    /** Repeats a request only if its connection is closed for being idle, which may happen while its body arrives. */
     async send(path: string, init: RequestInit = {}, port = api): Promise<string> {
       const url = `${tls ? "https" : "http"}://127.0.0.1:${port}${path}`;
       const headers = { "ankylo-timeout": "1m", "accept-encoding": "identity" };
@@ -187,6 +187,8 @@ async function startNode(
         });
         if (response === undefined) continue;
         const text = await response.text();
+        const isClosing = response.status === 503 && text.includes("closing the connection");
+        if (isClosing && attemptCount < 1_000) continue;
         equal(response.status, 200, text);
         return text;
       }
