@@ -160,8 +160,7 @@ export class Engine {
    */
   static async open(config: EngineConfig): Promise<Engine> {
     const engine = new Engine(await openTree(config));
-    if (config.isReadOnly === true) { for (const lane of engine.#lanes) lane.halt(); }
-    engine.#compactionLane.wake();
+    if (config.isReadOnly !== true) engine.#compactionLane.wake();
     return engine;
   }
 

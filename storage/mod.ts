@@ -138,6 +138,6 @@ export type { ContentEntry, ContentRequest } from "./mvcc/range_content.ts";
 export { type RangeSize, sumOfSizes } from "./reads/range_size.ts";
 export { checkTreeKeys, readAppliedState } from "./lsm/recovery.ts";
 export type { TableRepairOutcome } from "./transfer/table_repair.ts";
-export { EngineCounters } from "./lsm/tree.ts";
+export { type EngineConfig, EngineCounters } from "./lsm/tree.ts";
 export { writeOverheadBytes, type WriteTally } from "./memtable/memtables.ts";
 export type { SampleSink } from "./lsm/sampling.ts";

@@ -3,11 +3,13 @@
  *
  * @module
  */
+import type { CommittedEntry } from "../../consensus/mod.ts";
 import { DiskError, silentLogger } from "../../storage/env/mod.ts";
 import {
   BlockCache,
   type CheckProgress,
   Engine,
+  type EngineConfig,
   InlineCompactionExecutor,
   MemoryBudget,
   readWithoutBlocking,
@@ -26,13 +28,32 @@ import { spanOf, type SpanReader } from "../../sharding/shard/maintenance/claim_
 import { hashOfKey } from "../../sharding/shard/model/shard_map.ts";
 import { Replica } from "../../sharding/shard/replica/replica.ts";
 import { expiryFlag } from "../../sharding/shard/model/value.ts";
-import { CheckDisk, type FolderCheckRequest, isAwaited, lockForCheck, openLog } from "./check.ts";
+import { type FolderCheckRequest, isAwaited, lockForCheck, openLog } from "./check.ts";
+import { ReplayDisk } from "./replay_disk.ts";
 import type { NodeParts } from "./opening.ts";
 import type { ShardParts } from "./shard.ts";
 
+/** A closed data folder whose log is replayed. */
+export interface FolderReplayRequest extends FolderCheckRequest {
+  /** Creates a directory for the writes that do not fit into memory. It is removed afterwards. @throws {DiskError} */
+  makeTemporaryDirectory(): string;
+  /** Called whenever the replay may have freed a memtable, so that the host can collect garbage. */
+  onFreed?(): void;
+}
+
+/** What the trees of a closed folder share. */
+type SharedByTrees = Pick<EngineConfig, "disk" | "memory" | "blockCache" | "executor">;
+
 const attemptCountMax = 8;
 const spanMsMax = 10_000;
-const folderCacheBytes = 67_108_864;
+const folderCacheBytes = 33_554_432;
+const folderMemtableBytes = 67_108_864;
+/** Merges only limit the number of tables, because their results need temporary space. */
+const folderTreeOptions = treeOptions({
+  table: { ...treeOptionsDefault.table, expiryFlag },
+  level0FileCountCompact: treeOptionsDefault.level0FileCountSlow,
+  isAutovacuumOn: false,
+});
 /** The checked bytes between two progress reports. */
 const reportedSizeBytes = 65_536;
 
@@ -64,11 +85,12 @@ export async function checkNodeIndexes(
 /**
  * Compares indexes and keys in a closed data folder.
  *
- * @throws {StorageError} `io` if a process has it open; `corruption`. @throws {ConsensusError} `corruption`.
+ * @throws {StorageError} `io` if a process has it open; `io`, `disk_full` for the temporary directory; `corruption`.
+ * @throws {ConsensusError} `corruption`.
  * @throws {DiskError} if there is no such folder.
  */
 export async function checkFolderIndexes(
-  request: FolderCheckRequest,
+  request: FolderReplayRequest,
 ): Promise<IndexCheckReport> {
   await using opened = new AsyncDisposableStack();
   const shards = await openFolderShards(request, opened);
@@ -92,33 +114,42 @@ function byteCounter(onProgress?: (progress: CheckProgress) => void): (sizeBytes
 
 /** Locks a closed data folder, and opens the shards of all its threads read-only. */
 export async function openFolderShards(
-  request: FolderCheckRequest,
+  request: FolderReplayRequest,
   opened: AsyncDisposableStack,
 ): ReturnType<typeof shardsIn> {
   const lock = lockForCheck(request.disk, request.dataDirectory);
   opened.defer(() => lock.release());
-  const shards = await shardsIn(request, opened);
+  const disk = opened.use(new ReplayDisk(request.disk, request.makeTemporaryDirectory));
+  const shared: SharedByTrees = {
+    disk,
+    memory: new MemoryBudget(folderMemtableBytes),
+    blockCache: new BlockCache(folderCacheBytes),
+    executor: new InlineCompactionExecutor({ disk, clock: request.clock }),
+  };
+  const shards = await shardsIn(request, shared, opened);
   for (const number of threadsIn(request)) {
     const dataDirectory = threadDirectory(request.dataDirectory, number);
-    shards.push(...await shardsIn({ ...request, dataDirectory }, opened));
+    shards.push(...await shardsIn({ ...request, dataDirectory }, shared, opened));
   }
+  // Otherwise each tree would finish its merge before it closes.
+  opened.defer(() => shared.executor.close());
   return shards;
 }
 
-/** Opens the shards that serve. Each has applied its whole log, in memory. */
+/** Opens the shards that serve. Each has applied its whole log. */
 async function shardsIn(
-  request: FolderCheckRequest,
+  request: FolderReplayRequest,
+  shared: SharedByTrees,
   opened: AsyncDisposableStack,
 ): Promise<Pick<ShardParts, "groupId" | "replica" | "has">[]> {
   const { clock, dataDirectory } = request;
-  const disk = new CheckDisk(request.disk);
+  const { disk } = shared;
   const identity = readIdentity(disk, dataDirectory);
   if (identity === undefined) {
     throw new DiskError("not_found", `Cannot check ${dataDirectory}: it has no NODE file`);
   }
   if (identity.role === "router" || identity.role === "witness") return [];
   const shards = [];
-  const blockCache = new BlockCache(folderCacheBytes);
   const log = await openLog(request, identity.lastSegment ?? 0);
   opened.defer(() => log.close());
   for (const { groupId, founders, start, end } of heldShards(identity).serving) {
@@ -128,12 +159,10 @@ async function shardsIn(
       throw new StorageError("corruption", `Cannot check ${directory}: CURRENT is missing`);
     }
     const engine = await Engine.open({
-      ...{ disk, clock, logger: silentLogger, isReadOnly: true, onFatal: () => {} },
+      ...shared,
+      ...{ clock, logger: silentLogger, isReadOnly: true, onFatal: () => {} },
       directory,
-      options: treeOptions({ table: { ...treeOptionsDefault.table, expiryFlag } }),
-      memory: new MemoryBudget(Number.MAX_SAFE_INTEGER),
-      blockCache,
-      executor: new InlineCompactionExecutor({ disk, clock }),
+      options: folderTreeOptions,
     });
     opened.defer(() => engine.close());
     const isTarget = founders !== undefined;
@@ -145,7 +174,9 @@ async function shardsIn(
     // A raft snapshot may have left the log behind. An end that is not committed is sound too.
     if (log.storedLog(groupId).termOf(index) === term) {
       for (const entry of log.entriesOf(groupId, index + 1)) {
-        if (entry.kind === "command") replica.apply(entry);
+        // Before the first flush, no merge runs that could end a stall.
+        if (engine.durableIndex > index) await engine.admission({ isCommitted: true });
+        if (entry.kind === "command") await applyEntry(replica, entry, request);
         else replica.skip(entry);
       }
     }
@@ -156,4 +187,18 @@ async function shardsIn(
     shards.push({ groupId, replica, has });
   }
   return shards;
+}
+
+/** Applies an entry as a node does, but pauses only to wait for the disk. */
+async function applyEntry(
+  replica: Replica,
+  entry: CommittedEntry,
+  { onFreed }: FolderReplayRequest,
+): Promise<void> {
+  const pacing = { isSliceOver: () => false, wantsResults: false };
+  for (const wait of replica.applyInSlices(entry, pacing)) {
+    await wait;
+    onFreed?.();
+  }
+  onFreed?.();
 }

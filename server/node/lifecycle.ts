@@ -26,6 +26,6 @@ export {
   tidyThread,
 } from "../../sharding/cluster/bootstrap/thread_folders.ts";
 export { isFinalizedDirectory } from "../../sharding/legacy/older_directory.ts";
-export { checkDataFolder, joinedChecks, type NodeCheckReport } from "./check.ts";
+export { checkDataFolder, CheckDisk, joinedChecks, type NodeCheckReport } from "./check.ts";
 export { checkFolderIndexes } from "./index_check.ts";
 export { previewRecovery, type RecoveryPreview } from "./recovery_preview.ts";

@@ -4,8 +4,7 @@
  * @module
  */
 import type { StaleShard } from "../../sharding/cluster/state/reconciliation_state.ts";
-import type { FolderCheckRequest } from "./check.ts";
-import { openFolderShards } from "./index_check.ts";
+import { type FolderReplayRequest, openFolderShards } from "./index_check.ts";
 import { planReconciliation, referenceOf } from "./reconciliation_plan.ts";
 
 /** The expected outcome of a recovery. A declaration that was in progress at the loss may still change it. */
@@ -14,9 +13,9 @@ export interface RecoveryPreview {
   readonly repairs: readonly string[];
 }
 
-/** Replays the logs of a folder in memory, and changes nothing. @throws As `checkFolderIndexes`. */
+/** Replays the logs of a folder, and changes nothing in it. @throws As `checkFolderIndexes`. */
 export async function previewRecovery(
-  request: Omit<FolderCheckRequest, "onProgress">,
+  request: Omit<FolderReplayRequest, "onProgress">,
 ): Promise<RecoveryPreview> {
   await using opened = new AsyncDisposableStack();
   const copies = (await openFolderShards(request, opened))

@@ -57,7 +57,10 @@ export interface TreeFilesConfig {
   readonly readPolicy?: ReadPolicy;
   /** Takes large orphans. Without it, they are deleted before the open resolves. */
   readonly trash?: Pick<Trash, "take">;
-  /** Set if no file may change. Writes then stay in memory, and nobody may wait for a flush. */
+  /**
+   * Set if the manifest must not change, so no new table outlasts the process. Compactions then begin only after a
+   * flush. The disk must keep the tables that they remove.
+   */
   readonly isReadOnly?: boolean;
 }
 
@@ -333,7 +336,7 @@ export class TreeFiles {
         added,
       };
       if (change.startsManifest) this.#manifest.close();
-      await this.#manifest.append(edit, () => this.#full(change));
+      if (!this.#config.isReadOnly) await this.#manifest.append(edit, () => this.#full(change));
     } catch (error) {
       for (const reader of opened.values()) reader.close();
       this.#isHalted ||= isSyncFailure(error);

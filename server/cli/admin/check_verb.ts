@@ -22,6 +22,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 import { diskOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
+import { replayHost } from "../support/replay_host.ts";
 import { settingDefault } from "../../config/settings.ts";
 import { excludes, requires } from "../support/argument_checks.ts";
 
@@ -135,6 +136,7 @@ async function checkIndexesOffline(io: CliIo, options: CheckOptions): Promise<ob
     await checkFolderIndexes({
       onProgress: ({ checkedBytes }) => progress.update(checkedBytes),
       disk: diskOf(io, options),
+      ...replayHost(),
       clock: new SystemClock(),
       dataDirectory: checkedDirectory(io, options.dataDir),
     }),

@@ -12,6 +12,7 @@ import { type CliIo, givenPath } from "../cli_io.ts";
 import { type OutputForm, printJson, printPairs, printTable } from "../support/output.ts";
 import { withExamples, withOutput } from "../support/verb_options.ts";
 import { diskOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
+import { replayHost } from "../support/replay_host.ts";
 
 interface RecoverOptions extends KeyOptions {
   readonly dataDir: string;
@@ -38,9 +39,10 @@ export function defineRecoverQuorum(command: Command, io: CliIo): void {
 
 async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
   const { groupTitle } = await import("../../node/mod.ts");
-  const { previewRecovery, recoverQuorum } = await import("../../node/lifecycle.ts");
+  const { CheckDisk, previewRecovery, recoverQuorum } = await import("../../node/lifecycle.ts");
   const request = {
     disk: diskOf(io, options),
+    ...replayHost(),
     clock: new SystemClock(),
     random: new SeededRandom(seedFromHost()),
     logger: silentLogger,
@@ -48,7 +50,9 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
     isConfirmed: options.yes === true,
     isForced: options.force === true,
   };
-  const report = await recoverQuorum(request);
+  // Opening the log would repair its end.
+  const disk = request.isConfirmed ? request.disk : new CheckDisk(request.disk);
+  const report = await recoverQuorum({ ...request, disk });
   // Damaged tables must not keep the last copy from being recovered.
   const { shards, repairs } = await previewRecovery(request).catch((error): RecoveryPreview => {
     io.writeError(`warning: cannot determine the last write of each shard: ${error}\n`);

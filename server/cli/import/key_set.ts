@@ -9,7 +9,7 @@
  */
 import { Buffer } from "node:buffer";
 import { DatabaseSync, type StatementSync } from "node:sqlite";
-import { heapBound } from "./heap_bound.ts";
+import { heapBound } from "../support/heap_bound.ts";
 
 export interface Repeats {
   /** The number of calls to `add`. */

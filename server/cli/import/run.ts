@@ -16,7 +16,7 @@ import { type InputRecord, keyLabel } from "./changes.ts";
 import { rejectionChecker } from "./cluster_limits.ts";
 import { openFileList } from "./file_list.ts";
 import { checkEncoding, lineFormats, openFileSource } from "./file_source.ts";
-import { heapBound } from "./heap_bound.ts";
+import { heapBound } from "../support/heap_bound.ts";
 import { EncodingError, InputError } from "./input_error.ts";
 import { KeySet, type Repeats } from "./key_set.ts";
 import { KeyTemplate } from "./key_template.ts";

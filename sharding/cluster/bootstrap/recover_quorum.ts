@@ -54,7 +54,7 @@ import {
   metaGroupId,
   threadsDirectory,
 } from "../directory/data_folder.ts";
-import { openFolderKeys } from "../directory/folder_keys.ts";
+import { checkFolderKeys, openFolderKeys } from "../directory/folder_keys.ts";
 import {
   type HeldShards,
   heldShards,
@@ -73,7 +73,7 @@ import { gatheringName, threadDirectory, threadsIn } from "./thread_folders.ts";
 /** Dependencies of `recoverQuorum`. */
 export interface RecoverRequest extends HostedFolder {
   readonly random: Random;
-  /** False makes only the report, and changes nothing. */
+  /** False makes only the report. The disk may then refuse or discard all changes. */
   readonly isConfirmed: boolean;
   /** Set to go on though the folder may lose its `newGroupIds`. */
   readonly isForced?: boolean;
@@ -238,12 +238,12 @@ interface Folder {
 }
 
 async function openFolder(
-  { disk, clock, logger, dataDirectory: directory }: RecoverRequest,
+  { disk, clock, logger, isConfirmed, dataDirectory: directory }: RecoverRequest,
   { identity, opened }: { readonly identity: NodeIdentity; readonly opened: AsyncDisposableStack },
 ): Promise<Folder> {
   const lock = await lockDataFolder({ disk, logger, dataDirectory: directory });
   opened.defer(() => lock.release());
-  await openFolderKeys({ disk, dataDirectory: directory });
+  await (isConfirmed ? openFolderKeys : checkFolderKeys)({ disk, dataDirectory: directory });
   const file = new IdentityFile(disk, directory, identity);
   const log = await NodeLog.open({
     disk,
@@ -252,7 +252,7 @@ async function openFolder(
     directory: logDirectory(directory),
     // The append rejects with the same error.
     onFatal: () => {},
-    newest: file.newestSegment,
+    newest: { ...file.newestSegment, ...!isConfirmed && { keep: () => Promise.resolve() } },
   });
   opened.defer(() => log.close());
   return {

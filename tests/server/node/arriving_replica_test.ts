@@ -10,11 +10,13 @@ import { PlainCluster } from "../../sim/cluster/plain_cluster.ts";
 import type { SimMember } from "../../sim/cluster/sim_member.ts";
 import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { dataDirectory } from "../../sim/node/single_node.ts";
+import { temporaryOn } from "./folder_files.ts";
 
 type AdminCommand = Parameters<NonNullable<SimMember["node"]>["cluster"]["run"]>[0];
 
 function folderOf(member: SimMember) {
-  return { disk: new SimDisk(member.image), clock: new SystemClock(), dataDirectory };
+  const disk = new SimDisk(member.image);
+  return { disk, clock: new SystemClock(), dataDirectory, ...temporaryOn(disk) };
 }
 
 /** Kills a member that has listed a new replica in `NODE`, when it is about to create its directory. */

@@ -3,10 +3,14 @@
  *
  * @module
  */
-import type { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import type { FolderReplayRequest } from "../../../server/node/index_check.ts";
+import type { Disk } from "../../../storage/env/mod.ts";
+
+/** Where an offline replay keeps its tables in tests. */
+export const temporaryDirectory = "/replay";
 
 /** Returns the bytes of all files below a folder, by their paths. */
-export function filesOf(disk: MemoryDisk, directory: string): Map<string, Uint8Array> {
+export function filesOf(disk: Disk, directory: string): Map<string, Uint8Array> {
   const files = new Map<string, Uint8Array>();
   for (const { name, isDirectory } of disk.list(directory)) {
     const path = `${directory}/${name}`;
@@ -21,4 +25,14 @@ export function filesOf(disk: MemoryDisk, directory: string): Map<string, Uint8A
     }
   }
   return files;
+}
+
+/** The part of a request for an offline replay that names its temporary directory. */
+export function temporaryOn(disk: Disk): Pick<FolderReplayRequest, "makeTemporaryDirectory"> {
+  return {
+    makeTemporaryDirectory(): string {
+      disk.createDirectory(temporaryDirectory);
+      return temporaryDirectory;
+    },
+  };
 }

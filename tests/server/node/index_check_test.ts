@@ -1,12 +1,19 @@
-import { deepEqual, equal, rejects } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { checkFolderIndexes } from "../../../server/node/lifecycle.ts";
+import { openFolderShards } from "../../../server/node/index_check.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
+import { Engine } from "../../../storage/mod.ts";
 import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { place, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import { jsonEntry } from "../../sharding/shard/query/lanes.ts";
-import { dataDirectory, TestNode, tinyOptions } from "../../support/sharding/test_node.ts";
-import { filesOf } from "./folder_files.ts";
+import {
+  dataDirectory,
+  hourMicros,
+  TestNode,
+  tinyOptions,
+} from "../../support/sharding/test_node.ts";
+import { filesOf, temporaryDirectory, temporaryOn } from "./folder_files.ts";
 import { keys, reshard, run } from "../../sharding/resharding/resharded_cluster.ts";
 
 for (const shardCount of [1, 3]) {
@@ -33,10 +40,60 @@ for (const shardCount of [1, 3]) {
     const sound = { shardCount, keyCount: 30, entryCount: 60, faultCount: 0, faults: [] };
     deepEqual(await test.node.checkIndexes(), sound);
     const { disk, clock } = test;
-    await rejects(checkFolderIndexes({ disk, clock, dataDirectory }), /another process/);
+    await rejects(
+      checkFolderIndexes({ disk, clock, dataDirectory, ...temporaryOn(disk) }),
+      /another process/,
+    );
     await test.node.close();
     const before = filesOf(disk, dataDirectory);
-    deepEqual(await checkFolderIndexes({ disk, clock, dataDirectory }), sound);
+    deepEqual(
+      await checkFolderIndexes({ disk, clock, dataDirectory, ...temporaryOn(disk) }),
+      sound,
+    );
+    deepEqual(filesOf(disk, dataDirectory), before);
+  });
+}
+
+for (const entries of ["a few large", "many small"]) {
+  Deno.test(`an offline replay of ${entries} entries bounds its memory, and leaves the folder unchanged`, async () => {
+    const mebibyte = 1_048_576;
+    await using test = await TestNode.open({
+      log: { segmentSizeBytes: 4 * mebibyte },
+      tree: { memtableSizeBytesMax: 1_024 * mebibyte },
+      memoryBudgetBytes: 1_024 * mebibyte,
+    });
+    const declaration = {
+      action: "create_index",
+      prefix: "",
+      fields: "n",
+      isUnique: false,
+    } as const;
+    await test.commit({ kind: "declare", declaration });
+    const names = Array.from({ length: 10 }, (_, n) => `k${n}`);
+    for (const [n, key] of names.entries()) {
+      await test.commit({ kind: "put", key, value: jsonEntry(key, { n, text: "x".repeat(1e6) }) });
+    }
+    await test.node.flush();
+    const mutations = names.map((key) => ({ op: "touch", key, ttlMicros: hourMicros } as const));
+    const touch = () => test.commit({ kind: "transaction", checks: [], mutations, reads: [] });
+    if (entries === "a few large") await Promise.all(Array.from({ length: 20 }, touch));
+    else for (let count = 0; count < 20; count++) await touch();
+    await test.commit({ kind: "put", key: "last", value: jsonEntry("last", { n: -1 }) });
+    await test.node.close();
+
+    const { disk, clock } = test;
+    const before = filesOf(disk, dataDirectory);
+    const request = { disk, clock, dataDirectory, ...temporaryOn(disk) };
+    {
+      await using opened = new AsyncDisposableStack();
+      const [{ replica: { store } }] = await openFolderShards(request, opened);
+      ok(store instanceof Engine && store.writtenBytes > 200e6);
+      ok(store.memtableSizeBytes < 160 * mebibyte, `${store.memtableSizeBytes} bytes`);
+      ok(disk.exists(temporaryDirectory));
+    }
+    const { keyCount, entryCount: indexedCount, faults } = await checkFolderIndexes(request);
+    deepEqual([keyCount, indexedCount, faults], [names.length + 1, names.length + 1, []]);
+    equal(disk.exists(temporaryDirectory), false);
     deepEqual(filesOf(disk, dataDirectory), before);
   });
 }
@@ -57,7 +114,12 @@ Deno.test("checkFolderIndexes() reads the folder of every member that was killed
   for (const name of cluster.names) {
     const disk = new SimDisk(cluster.kill(name));
     deepEqual(
-      await checkFolderIndexes({ disk, clock: new SystemClock(), dataDirectory }),
+      await checkFolderIndexes({
+        disk,
+        clock: new SystemClock(),
+        dataDirectory,
+        ...temporaryOn(disk),
+      }),
       { shardCount: 2, keyCount: 40, entryCount: 40, faultCount: 0, faults: [] },
     );
   }

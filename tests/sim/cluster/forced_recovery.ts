@@ -40,6 +40,7 @@ import { administer, type ClusterNemesis, isIntact, sleep, sleepExactly } from "
 import { isResharded } from "./resharding_operator.ts";
 import type { SimMember } from "./sim_member.ts";
 import { type ShardProgress, shardProgress } from "../../support/server/node_inspection.ts";
+import { temporaryOn } from "../../server/node/folder_files.ts";
 
 /** Keys that keep their unique values, and keys that pass them on. */
 const [kept, moved] = ["kept/", "moved/"];
@@ -353,7 +354,8 @@ export class ForcedRecovery {
 
   #folderOf({ image }: SimMember) {
     const clock = new SimClock(this.#nemesis.scheduler);
-    return { disk: new SimDisk(image, { clock }), clock, logger: silentLogger, dataDirectory };
+    const disk = new SimDisk(image, { clock });
+    return { disk, clock, logger: silentLogger, dataDirectory, ...temporaryOn(disk) };
   }
 
   #one<Item>(items: readonly Item[]): Item {

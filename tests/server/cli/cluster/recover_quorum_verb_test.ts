@@ -1,10 +1,12 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
 import {
   heldShards,
   readIdentity,
   writeIdentity,
 } from "../../../../sharding/cluster/directory/identity.ts";
 import { DenoDisk } from "../../../../storage/env/mod.ts";
+import { filesOf } from "../../node/folder_files.ts";
 import { cli, withNode } from "../harness.ts";
 
 Deno.test("recover-quorum tells what it would do, and does it with --yes", async () => {
@@ -25,6 +27,27 @@ Deno.test("recover-quorum tells what it would do, and does it with --yes", async
     equal(/^[0-9a-f]{32}$/.test(done.newClusterId), true);
     const again = JSON.parse((await cli([...args, "-o", "json"])).stdout);
     equal(again.clusterId, done.newClusterId);
+  });
+});
+
+Deno.test("recover-quorum without --yes neither repairs the log nor encrypts a file", async () => {
+  await withNode(async (run, server, folder) => {
+    await run(["put", "a", "1"]);
+    await server.stop();
+    const [disk, directory] = [new DenoDisk(), `${folder}/data`];
+    const [{ name }] = disk.list(`${directory}/log`);
+    const segment = Deno.readFileSync(`${directory}/log/${name}`);
+    // The beginning of a frame, as a crash leaves it.
+    const end = segment.findLastIndex((byte) => byte !== 0) + 64;
+    Deno.writeFileSync(`${directory}/log/${name}`, segment.fill(1, end, end + 8));
+    const keyFile = `${folder}/key`;
+    Deno.writeTextFileSync(keyFile, `k1:${"5a".repeat(32)}\n`, { mode: 0o600 });
+    const before = filesOf(disk, directory);
+    for (const flags of [[], ["--encryption-key-file", keyFile]]) {
+      const { exitCode, stderr } = await cli(["recover-quorum", "--data-dir", directory, ...flags]);
+      deepEqual([exitCode, stderr], [0, ""]);
+      ok(isDeepStrictEqual(filesOf(disk, directory), before), `changed with [${flags}]`);
+    }
   });
 });
 

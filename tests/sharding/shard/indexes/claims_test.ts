@@ -27,6 +27,7 @@ import {
   user,
 } from "../../../support/sharding/unique_users.ts";
 import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
+import { temporaryOn } from "../../../server/node/folder_files.ts";
 
 const names = [..."abcdefgh"];
 
@@ -409,7 +410,7 @@ async function fight(seed: number): Promise<void> {
   await checkClaims(cluster);
   const disk = new SimDisk(cluster.kill("b"));
   const { clock } = cluster.member();
-  const checking = checkFolderIndexes({ disk, clock, dataDirectory });
+  const checking = checkFolderIndexes({ disk, clock, dataDirectory, ...temporaryOn(disk) });
   deepEqual((await scheduler.until(checking)).faults, []);
 }
 

@@ -1,5 +1,5 @@
 /**
- * Bounds the garbage of an import. Batches outlive the young generation, and V8 tolerates more dead
+ * Bounds the garbage of an import or a replay. Their buffers outlive the young generation, and V8 tolerates more dead
  * ones the longer a process runs.
  *
  * @module
