@@ -55,7 +55,9 @@ export function withCursors<Event extends RawEvent>(
 ): (Event & { readonly cursor: string })[] {
   if (events.length < 2) return events.map((event) => ({ ...event, cursor: id }));
   const sorted = isInitial ? events : sortedByName(events);
-  const isResumed = after?.version === id && after.isInitial === isInitial;
+  // The last four digits name the site, once it is linked.
+  const isResumed = after?.version.slice(0, 16) === id.slice(0, 16) &&
+    after.isInitial === isInitial;
   const hasBitmaps = !isInitial && events.length <= bitmapEventCountMax;
   const resumed = isResumed ? resumedOrder(after, { events, sorted }) : undefined;
   const ordered = resumed ?? (hasBitmaps ? events : sorted);

@@ -228,11 +228,7 @@ export class Connection {
 
   /** Notes a version that the client has seen. */
   saw(version: string | null): void {
-    if (!version || version <= this.session) return;
-    // The last four digits of a session name its site. A versionstamp has zeros there.
-    this.session = version.endsWith("0000")
-      ? version.slice(0, -4) + this.session.slice(-4)
-      : version;
+    if (version && version > this.session) this.session = version;
   }
 
   /** Moves on to the next URL after the stream of a watch has ended: its node may be partitioned. */
@@ -387,10 +383,8 @@ export class Connection {
         const retryAfter = answer.status === 429 &&
           retryAfterSeconds(answer.headers.get("retry-after"));
         const problem = await answer.json().catch(() => {});
-        // The cluster was restored to before what this client has seen. The program hears of it once.
-        if (answer.status === 410 && problem?.header && !write?.isStranded) {
-          this.session = noSession;
-        }
+        // The cluster was restored to before what this client has seen, or is another site. The program hears of it once.
+        if (problem?.header === "Ankylo-Session" && !write?.isStranded) this.session = noSession;
         throw errorOf(
           { ...problem, ...retryAfter && { retryAfter }, status: answer.status },
           isWrite,

@@ -75,6 +75,8 @@ export interface Head {
   readonly rows?: readonly Row[];
   /** The identities that accept exact writes (`capabilities.ts`). */
   readonly exact?: readonly number[];
+  /** The roots of the clusters that accept tagged sessions (`session_tags.ts`). */
+  readonly acceptTags?: readonly number[];
   /** Set while the sender waits for the outcome of a check, which only the calling side can run. */
   readonly checkId?: number;
 }
@@ -212,6 +214,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     digest: is.count,
     rows: is.maybe(rowsShape),
     exact: is.maybe(is.list(is.identity, 1_024)),
+    acceptTags: is.maybe(is.list(is.identity, 1_024)),
     checkId: is.maybe(is.count),
   })),
   wish: is.maybe(is.oneOf("ask", "bring", "compare", "bye")),

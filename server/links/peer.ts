@@ -32,13 +32,14 @@ import {
   type Message,
   withoutToken,
 } from "./message.ts";
+import { rootsAcceptingTags, rootsAmong, settleTags, type TagsConfig } from "./session_tags.ts";
 import type { Setbacks } from "./setbacks.ts";
 import { jsonOf, versionEnd } from "./shape.ts";
 import { type Definition, pairOf, type Status } from "./states.ts";
 import { Taker, type TakerConfig, withMets } from "./taker.ts";
 
 /** Dependencies of a {@linkcode Peer}. */
-export interface PeerConfig extends GiverConfig, TakerConfig, ElectionSetting {
+export interface PeerConfig extends GiverConfig, TakerConfig, TagsConfig, ElectionSetting {
   readonly clock: Clock;
   readonly setbacks: Setbacks;
   readonly tokens: LinkTokens;
@@ -120,6 +121,7 @@ export class Peer {
       aheadMicros: isMeasured ? this.clock?.aheadMicros : undefined,
       rows: this.heard?.head.digest === digest && !body.hello ? undefined : rows,
       exact: exactIdentities(states),
+      acceptTags: rootsAcceptingTags(states, this.#config),
     };
     const bytes = encodeMessage({ ...body, head });
     if (body.page?.position === undefined) this.counts.sentKeys += body.keys?.length ?? 0;
@@ -145,6 +147,7 @@ export class Peer {
       await states.change(async () => {
         const next = this.#learnt(head);
         if (Object.keys(next).length > 0) await states.commit(next);
+        await settleTags(states, this.#config);
       });
     }
     await setbacks.test(this.link, head);
@@ -445,7 +448,7 @@ export class Peer {
 
   /** Returns the states that a head changes. */
   #learnt(
-    { from, to, terms, rows: theirs, exact: announced = [] }: Head,
+    { from, to, terms, rows: theirs, exact: announced = [], acceptTags: roots = [] }: Head,
   ): Parameters<PeerConfig["states"]["commit"]>[0] {
     const { states } = this.#config;
     const { link } = this;
@@ -468,11 +471,13 @@ export class Peer {
       ? joinedRows(states.rows[0], [...theirs, ...directory.rows.slice(1)])
       : directory.rows;
     const exact = identitiesAmong(rows, [...directory.exact ?? [], ...announced]);
+    const acceptTags = rootsAmong(rows, [...directory.acceptTags ?? [], ...roots]);
     const isNew = exact.some((one) => !directory.exact?.includes(one)) ||
+      acceptTags.some((one) => !directory.acceptTags?.includes(one)) ||
       (theirs !== undefined && jsonOf(rows) !== jsonOf(directory.rows));
     return {
       ...(next.peer !== peer || isLater || isRepeated) && { book: states.with(next) },
-      ...isNew && { directory: { ...directory, rows, exact } },
+      ...isNew && { directory: { ...directory, rows, exact, acceptTags } },
     };
   }
 }

@@ -125,6 +125,8 @@ interface Contents {
     readonly mets: readonly Met[];
     /** The other identities that accept exact writes (`capabilities.ts`). */
     readonly exact?: readonly number[];
+    /** The roots of the other clusters that accept tagged sessions (`session_tags.ts`). */
+    readonly acceptTags?: readonly number[];
   };
 }
 
@@ -159,6 +161,7 @@ const shapes: { [Name in keyof Contents]: is.Shape<Contents[Name]> } = {
     rows: rowsShape,
     mets: metsShape,
     exact: is.maybe(is.list(is.identity, 1_024)),
+    acceptTags: is.maybe(is.list(is.identity, 1_024)),
   }),
 };
 

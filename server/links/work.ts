@@ -17,13 +17,14 @@ import type { HoldLimits, LinkHolds } from "./holds.ts";
 import { type Knowledge, seenOf } from "./knowledge.ts";
 import { type LinkCaller, LinkError } from "./link_admin.ts";
 import { Peer } from "./peer.ts";
+import { settleTags, type TagsConfig } from "./session_tags.ts";
 import { Setbacks } from "./setbacks.ts";
 import { jsonOf } from "./shape.ts";
 import { type Definition, States, type StatesConfig } from "./states.ts";
 import { Sweep } from "./sweep.ts";
 
 /** Dependencies of {@linkcode Work}. */
-export interface WorkConfig extends StatesConfig, HoldLimits, ElectionSetting {
+export interface WorkConfig extends StatesConfig, HoldLimits, TagsConfig, ElectionSetting {
   readonly database: Pick<Database, "run" | "catalog">;
   readonly holds: LinkHolds;
   readonly caller: LinkCaller;
@@ -160,6 +161,7 @@ export class Work {
       await states.copyBook();
       const { rows, directory } = states;
       if (rows !== directory.rows) await states.commit({ directory: { ...directory, rows } });
+      await settleTags(states, this.config);
       const { correctionMicros: before, prefixes, isExact } = states.settings;
       // 35 years: whatever a peer says, a rank stays a safe integer.
       const middle = Math.max(-(2 ** 50), Math.min(middleClock(rows) ?? before, 2 ** 50));

@@ -10,7 +10,7 @@ import { formOfBody } from "../wire/forms.ts";
 import { decodeBody } from "../wire/json_steps.ts";
 import { timeoutMsMax } from "../wire/limits.ts";
 import { unpackMessage } from "../wire/message_pack.ts";
-import { isForeignSession } from "../wire/sessions.ts";
+import { whyForeign } from "../wire/sessions.ts";
 import { parseVersionstamp } from "../wire/times.ts";
 
 /** A body in JSON or MessagePack. */
@@ -27,13 +27,12 @@ const timeoutHeader = duration(1, timeoutMsMax);
 /** Returns the version of `Ankylo-Session`. @throws {RequestError} `invalid_request`, `version_abandoned`. */
 export function parseSession(
   text: string,
-  { abandoned, siteName }: Pick<Database, "abandoned" | "siteName">,
+  { abandoned, site }: Pick<Database, "abandoned" | "site">,
 ): number {
   const version = readHeader("Ankylo-Session", sessionHeader, text);
-  if (isForeignSession(text, siteName)) {
-    const message =
-      `The session is from another site, whose writes may not have reached ${siteName}; ` +
-      "send the request to that site, or start a new session with 20 zeros";
+  const reason = site && whyForeign(text, version, site);
+  if (reason !== undefined) {
+    const message = `${reason}, or start a new session with 20 zeros`;
     throw new RequestError("version_abandoned", message, { header: "Ankylo-Session" });
   }
   if (isAbandoned(abandoned, version)) throw sessionAbandoned();

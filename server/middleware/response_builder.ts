@@ -3,13 +3,14 @@
  *
  * @module
  */
+import type { Database } from "../node/mod.ts";
 import type { MemoryGuard } from "../admission/memory_guard.ts";
 import type { Freshness } from "../node/mod.ts";
 import type { RequestUsage } from "../telemetry/request_usage.ts";
 import { responseTo } from "../wire/direct_request.ts";
 import type { ProblemBody } from "../wire/errors.ts";
 import { wellFormedJson } from "../wire/portable_json.ts";
-import { sessionText } from "../wire/sessions.ts";
+import { sessionTagOf, sessionText } from "../wire/sessions.ts";
 import {
   GzipPieces,
   isCompressible,
@@ -22,7 +23,7 @@ import type { SharedBody } from "./shared_body.ts";
 
 /** The request that is answered. */
 export interface Recipient {
-  readonly context: { readonly database: { readonly siteName?: string } };
+  readonly context: { readonly database: Pick<Database, "site"> };
   readonly method: string;
   readonly request: Request;
   readonly headers: Headers;
@@ -158,8 +159,8 @@ export class ResponseBuilder {
     if (this.#to.method !== "PUT") response.headers.append("cache-control", "no-cache");
     if (this.isNegotiated) response.headers.append("vary", "accept");
     if (this.#sessionVersion !== undefined) {
-      const { siteName } = this.#to.context.database;
-      response.headers.append("ankylo-session", sessionText(this.#sessionVersion, siteName));
+      const tag = sessionTagOf(this.#to.context.database.site);
+      response.headers.append("ankylo-session", sessionText(this.#sessionVersion, tag));
     }
     if (status >= 400 || this.#to.sendsRequestId) {
       response.headers.append("x-request-id", this.#to.requestId);

@@ -70,6 +70,7 @@ export function openLinks(
     ...config.links,
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     tokens: new LinkTokens(parts),
+    mark: parts.mark,
     random: config.random.fork("links"),
     clusterId: identity.clusterId,
     electionTimeoutMs: options?.raft?.electionTimeoutMs,

@@ -19,7 +19,7 @@ import {
 import { durationText } from "../wire/durations.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import { checkRole, isSecondary, roleHeader, type SecondaryRole } from "../wire/roles.ts";
-import { sessionText } from "../wire/sessions.ts";
+import { sessionTagOf, sessionText } from "../wire/sessions.ts";
 
 type FormerPrimary = Extract<ServingRole, { name: "former-primary" }>;
 
@@ -77,7 +77,8 @@ export async function roleRefusalOf(
     if (!isValidOn(role, exchange)) return new RequestError("read_only", describeRole(role));
     // Its later versions say nothing about the successor's data, and would have the next read here refused.
     if (exchange.response.sessionVersion > sessionMaxOn(role)) {
-      response.headers.set("ankylo-session", sessionText(sessionMaxOn(role), database.siteName));
+      const session = sessionText(sessionMaxOn(role), sessionTagOf(database.site));
+      response.headers.set("ankylo-session", session);
     }
     return undefined;
   }

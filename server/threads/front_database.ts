@@ -156,8 +156,8 @@ export class FrontDatabase implements WorkerDatabase {
     return this.#time.retryScope;
   }
 
-  get siteName(): string | undefined {
-    return this.#time.siteName;
+  get site(): Database["site"] {
+    return this.#time.site;
   }
 
   get isRestoreUnknown(): boolean {

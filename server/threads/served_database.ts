@@ -78,7 +78,7 @@ export interface PortOptions {
 /** The part of a database that a front reads without a call. */
 export type DatabaseTime = Pick<
   Database,
-  "versionNow" | "isStill" | "abandoned" | "isRestoreUnknown" | "retryScope" | "siteName"
+  "versionNow" | "isStill" | "abandoned" | "isRestoreUnknown" | "retryScope" | "site"
 >;
 
 /** The same, with all that costs more to tell. */
@@ -120,12 +120,12 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   let wasRestoreUnknown: boolean | undefined;
   let toldScope: Database["retryScope"];
   const time = (): DatabaseTime => {
-    const { versionNow, isStill, abandoned, isRestoreUnknown, siteName } = database;
+    const { versionNow, isStill, abandoned, isRestoreUnknown, site } = database;
     awaitsPromotion = database.mayFollow === true;
     toldAbandoned = abandoned;
     wasRestoreUnknown = isRestoreUnknown;
     toldScope = database.retryScope;
-    return { versionNow, isStill, retryScope: toldScope, abandoned, isRestoreUnknown, siteName };
+    return { versionNow, isStill, retryScope: toldScope, abandoned, isRestoreUnknown, site };
   };
   const hasNews = () =>
     database.abandoned?.before !== toldAbandoned?.before ||

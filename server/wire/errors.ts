@@ -171,7 +171,7 @@ export const problemKinds = {
     status: 410,
     title: "Version discarded by a restore",
     description:
-      "Start again without the old version, cursor or session. A session of another site gets it too.",
+      "Start again without the old version, cursor or session. A linked cluster also returns it for a session of another site, or a versionstamp sent as one.",
   },
   length_required: {
     status: 411,

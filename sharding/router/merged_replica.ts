@@ -14,6 +14,7 @@ import type {
 } from "../../storage/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../shard/api/database.ts";
+import type { LinkedSite } from "../shard/conflicts/site.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import { joinedCatalog } from "../shard/model/declarations.ts";
 import type { ArchivePosition } from "../shard/replica/horizon_drawing.ts";
@@ -115,8 +116,8 @@ export class MergedReplica implements ReplicaView {
     return undefined;
   }
 
-  get siteName(): string | undefined {
-    return this.#replicas[0]?.siteName;
+  get site(): LinkedSite | undefined {
+    return this.#replicas[0]?.site;
   }
 
   get isFollowing(): boolean {

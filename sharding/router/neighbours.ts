@@ -23,6 +23,7 @@ import {
 } from "../../consensus/mod.ts";
 import { type Clock, PeriodicTask, type Timer } from "../../storage/env/mod.ts";
 import type { Horizons } from "../../storage/mod.ts";
+import type { LinkedSite } from "../shard/conflicts/site.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import type { FenceStage } from "../shard/model/fence_stage.ts";
 import {
@@ -40,7 +41,7 @@ export interface ShardReport {
   /** A catalog may be large. So it is empty here, and tells only that there is one. */
   readonly horizons: Horizons;
   readonly hasLinks?: true;
-  readonly siteName?: string;
+  readonly site?: LinkedSite;
   /** Only release 0.6.0 reads it. Without it, that release may round numbers while a member is unreachable. */
   readonly usesExactJson?: true;
   readonly abandoned?: AbandonedSpan;

@@ -13,6 +13,7 @@ import {
   type SnapshotHolder as TreeHolder,
 } from "../../storage/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
+import { type LinkedSite, newerSite } from "../shard/conflicts/site.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import type { HoldOptions, KeyRange, SnapshotHold, SnapshotHolder } from "../shard/api/database.ts";
 import { resharding } from "../shard/model/failures.ts";
@@ -32,7 +33,7 @@ export interface PlacedHoldsConfig {
   shardsOf(
     range: KeyRange,
   ): readonly (Pick<PlacedShard, "closedVersion" | "horizons" | "abandoned"> & {
-    readonly siteName?: string;
+    readonly site?: LinkedSite;
   })[];
   versionNow(): number;
   /** The shards that follow an archive. */
@@ -95,8 +96,10 @@ export class PlacedHolds implements ReplicaView {
     return this.#config.shardsOf({}).find(({ abandoned }) => abandoned !== undefined)?.abandoned;
   }
 
-  get siteName(): string | undefined {
-    return this.#config.shardsOf({}).find(({ siteName }) => siteName !== undefined)?.siteName;
+  get site(): LinkedSite | undefined {
+    let newest: LinkedSite | undefined;
+    for (const { site } of this.#config.shardsOf({})) newest = newerSite(newest, site);
+    return newest;
   }
 
   get holders(): readonly TreeHolder[] {

@@ -15,6 +15,7 @@ import { hasLinks, type Horizons, noHorizons } from "../../storage/mod.ts";
 import type { KnownGroup } from "../cluster/parts.ts";
 import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import type { ReadScope } from "../shard/api/database.ts";
+import { type LinkedSite, newerSite } from "../shard/conflicts/site.ts";
 import { type AbandonedSpan, checkKept } from "../shard/model/abandoned_span.ts";
 import type { AppliedResult, CommandResult } from "../shard/model/command_result.ts";
 import { hasCode, resharding } from "../shard/model/failures.ts";
@@ -155,8 +156,8 @@ export class PlacedShard implements KnownGroup {
     return hasLinks(this.horizons.catalog) || this.#told?.report.hasLinks === true;
   }
 
-  get siteName(): string | undefined {
-    return this.#local?.replica.siteName ?? this.#told?.report.siteName;
+  get site(): LinkedSite | undefined {
+    return newerSite(this.#local?.replica.site, this.#told?.report.site);
   }
 
   get abandoned(): AbandonedSpan | undefined {

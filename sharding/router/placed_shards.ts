@@ -283,7 +283,7 @@ export class PlacedShards {
     const led = this.#locals.filter(({ group }) => group.isLeader);
     return {
       shards: led.map(({ groupId, group: { term, membership, isChanging }, replica }) => {
-        const { closedVersion, abandoned, siteName } = replica;
+        const { closedVersion, abandoned, site } = replica;
         const horizons = { ...replica.horizons, catalog: replica.horizons.catalog && emptyCatalog };
         const report = {
           groupId,
@@ -293,7 +293,7 @@ export class PlacedShards {
           closedVersion,
           horizons,
           abandoned,
-          siteName,
+          site,
           stage: fenceStageOf(replica),
           usesExactJson: true as const,
         };

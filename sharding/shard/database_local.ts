@@ -148,8 +148,11 @@ export class LocalDatabase implements Database, ShardReader {
     return this.#config.serving.retryScope;
   }
 
-  get siteName(): string | undefined {
-    return (this.#config.mark?.version ?? 0) >= 20 ? this.#replica.siteName : undefined;
+  get site(): Database["site"] {
+    const { site } = this.#replica;
+    // A standby must return the sessions that its primary accepts, even if it is pinned.
+    const isInForce = site?.untaggedUpTo !== undefined || (this.#config.mark?.version ?? 0) >= 20;
+    return isInForce ? site : undefined;
   }
 
   get isRestoreUnknown(): boolean {

@@ -106,6 +106,7 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
         request,
         withPrevious,
         isExact,
+        hasSession: exchange.header("ankylo-session") !== null,
         pacer,
         timeouts,
         oldestVersion,

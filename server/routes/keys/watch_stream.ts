@@ -21,6 +21,7 @@ import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/time
 import { keyJson, storedJson, warningJson } from "../../wire/entries.ts";
 import { PreviousValues } from "../../http/previous_values.ts";
 import { prefixDetails } from "../../wire/keys.ts";
+import { sessionTagOf, sessionText } from "../../wire/sessions.ts";
 import { versionstampText } from "../../wire/times.ts";
 import type { RangePieces } from "./range_stream.ts";
 
@@ -32,6 +33,8 @@ export interface WatchStreamParts {
   readonly withPrevious: boolean;
   /** True if events show values to the byte. */
   readonly isExact?: boolean;
+  /** True if the client keeps a session. It advances that by the IDs of events, so those must be sessions too. */
+  readonly hasSession?: boolean;
   readonly usage: RequestUsage;
   readonly chunks: StreamChunks;
   readonly pacer: StreamPacer;
@@ -121,7 +124,7 @@ export class WatchStream
 
   start(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): void {
     this.#controller = controller;
-    const first = this.#state === undefined ? progressText(this.#sentVersion) : "";
+    const first = this.#state === undefined ? progressText(this.#sentVersion, this.#tag) : "";
     this.#enqueue(encoder.encode(streamStart + first));
     // The server may have been stopping already.
     if (this.#lastText !== undefined) this.#close(this.#lastText);
@@ -150,6 +153,10 @@ export class WatchStream
     this.#send(batch);
   }
 
+  get #tag(): string | undefined {
+    return this.#parts.hasSession ? sessionTagOf(this.#context.database.site) : undefined;
+  }
+
   /** Sends a piece of the state, and at its end the id with which the client can come back. */
   async #sendState(state: WatchedState): Promise<void> {
     const { pieces } = state;
@@ -167,7 +174,7 @@ export class WatchStream
     if (pieces.isOver) {
       this.#state = undefined;
       state.release();
-      text += progressText(this.#sentVersion);
+      text += progressText(this.#sentVersion, this.#tag);
     }
     this.#parts.usage.streamed(text.length);
     this.#enqueue(encoder.encode(text));
@@ -197,7 +204,7 @@ export class WatchStream
         return this.#finish(resetText(batch));
       case "progress":
         this.#sentVersion = batch.version;
-        return this.#enqueue(encoder.encode(progressText(batch.version)));
+        return this.#enqueue(encoder.encode(progressText(batch.version, this.#tag)));
       case "events":
         this.#events = batch.events;
         if (this.#parts.withPrevious) {
@@ -241,6 +248,7 @@ export class WatchStream
       return void this.#sendCompleted(this.#previousValues).catch(this.#fail);
     }
     const { withPrevious, isExact } = this.#parts;
+    const tag = this.#tag;
     const isShared = this.#events.length <= sharedCountMax;
     const pieces: Uint8Array<ArrayBuffer>[] = [];
     let sizeBytes = 0;
@@ -250,7 +258,7 @@ export class WatchStream
     ) {
       const event = completed?.[pieces.length] ?? this.#events[this.#position];
       const isCommitEnd = this.#events.at(++this.#position)?.version !== event.version;
-      const shape = { withPrevious, isExact, isCommitEnd };
+      const shape = { withPrevious, isExact, isCommitEnd, tag };
       const bytes = isShared ? eventBytes(event, shape) : encoder.encode(eventText(event, shape));
       if (isCommitEnd) this.#sentVersion = event.version;
       pieces.push(bytes);
@@ -323,12 +331,15 @@ interface EventShape {
   readonly isExact?: boolean;
   /** Set for the last event of a commit: only that one has an id. */
   readonly isCommitEnd: boolean;
+  /** Ends the id. A cluster has only one. */
+  readonly tag?: string;
 }
 
 /** Returns the bytes of an event. All watches share them: not to be modified. */
 export function eventBytes(event: WatchEvent, shape: EventShape): Uint8Array<ArrayBuffer> {
-  const slot = (shape.isExact ? 4 : 0) + (shape.withPrevious ? 2 : 0) + (shape.isCommitEnd ? 1 : 0);
-  const slots = event.shown ??= new Array(8);
+  const idKind = !shape.isCommitEnd ? 0 : shape.tag === undefined ? 1 : 2;
+  const slot = 4 * idKind + (shape.isExact ? 2 : 0) + (shape.withPrevious ? 1 : 0);
+  const slots = event.shown ??= new Array(12);
   return slots[slot] ??= encoder.encode(eventText(event, shape));
 }
 
@@ -341,7 +352,7 @@ function eventText(event: WatchEvent, shape: EventShape): string {
   const { withPrevious, isCommitEnd } = shape;
   const { kind, key, version, value, previous, cluster } = event;
   const versionstamp = versionstampText(version);
-  const id = isCommitEnd ? `id: ${versionstamp}\n` : "";
+  const id = isCommitEnd ? `id: ${sessionText(version, shape.tag)}\n` : "";
   if (kind === "drop") {
     return `event: drop\n${id}data: ${JSON.stringify({ ...prefixDetails(key), versionstamp })}\n\n`;
   }
@@ -357,9 +368,10 @@ function eventText(event: WatchEvent, shape: EventShape): string {
 }
 
 /** Returns the event that tells a client that it has everything up to a version. */
-export function progressText(version: number): string {
+export function progressText(version: number, tag: string | undefined): string {
   const versionstamp = versionstampText(version);
-  return `event: progress\nid: ${versionstamp}\ndata: {"versionstamp":"${versionstamp}"}\n\n`;
+  const id = sessionText(version, tag);
+  return `event: progress\nid: ${id}\ndata: {"versionstamp":"${versionstamp}"}\n\n`;
 }
 
 type Reset = Extract<WatchBatch, { kind: "reset" }>;

@@ -11,6 +11,7 @@
  */
 import type { Catalog } from "../../../storage/mod.ts";
 import type { RoleSource } from "./serving_role.ts";
+import type { LinkedSite } from "../conflicts/site.ts";
 import type { AbandonedSpan } from "../model/abandoned_span.ts";
 import type { Command } from "../commands/command.ts";
 import type { CommandResult } from "../model/command_result.ts";
@@ -51,8 +52,8 @@ export interface Database extends RoleSource {
   readonly isRestoreUnknown?: boolean;
   /** The scope in which the cluster executes writes; undefined while it accepts none. */
   readonly retryScope?: RetryScope;
-  /** The name of a linked cluster, which its sessions carry. Undefined while a member may not accept such sessions. */
-  readonly siteName?: string;
+  /** Defined once the cluster has had a link, and either has protocol version 20 or data that tags its sessions. */
+  readonly site?: LinkedSite;
   /**
    * The time as versions have it, by this node; on a standby, that of its data. The version of a read is no clock: it
    * may stand still while nobody writes.

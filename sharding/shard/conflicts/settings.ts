@@ -48,6 +48,8 @@ export interface LinkSettings {
    * not. Absent until all members have peer protocol 14.
    */
   readonly isExact?: boolean;
+  /** Set while sessions name this site: the highest version of one that it may have returned without its tag. */
+  readonly untaggedUpTo?: number;
   /** The link definitions as base64 of JSON, and the version of the book that had them (`links/states.ts`). */
   readonly bookCopy?: { readonly version: number; readonly text: string };
 }

@@ -56,6 +56,7 @@ import { ShardError } from "../model/errors.ts";
 import { type AppliedEntry, Applier, type ApplyCounts } from "../commands/apply.ts";
 import { withoutSpentSettings } from "../model/catalog_journal.ts";
 import { linksOf } from "../conflicts/settings.ts";
+import { type LinkedSite, siteOf } from "../conflicts/site.ts";
 import type { AbandonedSpan } from "../model/abandoned_span.ts";
 import type { AppliedChange } from "../commands/commit.ts";
 import type { AppliedResult } from "../model/command_result.ts";
@@ -271,8 +272,8 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#abandoned;
   }
 
-  get siteName(): string | undefined {
-    return linksOf(this.catalog)?.name || undefined;
+  get site(): LinkedSite | undefined {
+    return siteOf(linksOf(this.catalog));
   }
 
   /** The progress of archive replay. Defined on a standby, and on an empty shard, which may become part of one. */

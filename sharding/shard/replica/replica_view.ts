@@ -4,6 +4,7 @@
  * @module
  */
 import type { Catalog, Horizons, SnapshotHolder as TreeHolder } from "../../../storage/mod.ts";
+import type { LinkedSite } from "../conflicts/site.ts";
 import type { AbandonedSpan } from "../model/abandoned_span.ts";
 import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../api/database.ts";
 import type { ArchivePosition } from "./horizon_drawing.ts";
@@ -28,7 +29,7 @@ export interface ReplicaView {
   /** The versions that a restore has given up, if there was one. */
   readonly abandoned: AbandonedSpan | undefined;
   /** The name of the cluster in its links, if it has ever had one. */
-  readonly siteName?: string;
+  readonly site?: LinkedSite;
   /** True while the cluster follows an archive. The closed version is then the last one that is whole. */
   readonly isFollowing: boolean;
   /** True if the data here is that of a standby, or so new that the cluster may have become one since. */

@@ -35,6 +35,15 @@ Deno.test("a client begins a new session once it has told that a restore has und
   deepEqual(asked, [session, "0".repeat(20)]);
 });
 
+Deno.test("a client begins a new session once a site of release 0.6.0 has rejected its tag", async () => {
+  using _ = steppedTime();
+  const problem = { status: 400, code: "invalid_request", header: "Ankylo-Session" };
+  const fetch = () => Promise.resolve(Response.json(problem, { status: 400 }));
+  await using db = connect("http://test", { fetch, session: "000fffffffffffffa6fc" });
+  await rejects(db.count({}), { code: "invalid" });
+  equal(db.session, "0".repeat(20));
+});
+
 Deno.test("a write that nobody answers is unknown, a read unavailable, and a later call works", async () => {
   using _ = steppedTime();
   let isGone = true;

@@ -1,5 +1,6 @@
-import { deepEqual, equal, notEqual, rejects } from "node:assert/strict";
+import { deepEqual, equal, notEqual, ok, rejects } from "node:assert/strict";
 import { connect } from "../../../client/mod.ts";
+import { decodeMessage, encodeMessage } from "../../../server/links/message.ts";
 import { application } from "../../support/server/application.ts";
 import { harness } from "../../support/server/harness.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
@@ -12,6 +13,24 @@ function fetchersOf(all: LinkedClusters, site: string) {
 }
 
 const url = "http://127.0.0.1/v1/kv/k";
+const isTagged = (session: string) => !session.endsWith("0000");
+
+/** Writes at a site. */
+async function write(all: LinkedClusters, site: string) {
+  const response = await fetchersOf(all, site)[0](url, { method: "PUT", body: "1" });
+  const { versionstamp } = await response.json();
+  return { session: response.headers.get("ankylo-session") ?? "", versionstamp };
+}
+
+/** Returns whether a site refuses a session. */
+async function refuses(all: LinkedClusters, site: string, session: string): Promise<boolean> {
+  const headers = { "ankylo-session": session };
+  const response = await fetchersOf(all, site)[0](url, { headers });
+  await response.text();
+  ok([200, 404, 410].includes(response.status));
+  return response.status === 410;
+}
+
 const shapes = { whole: {}, placed: { nodeCount: 3, shardCount: 1, replicaCount: 1 } };
 
 for (const [name, shape] of Object.entries(shapes)) {
@@ -25,14 +44,18 @@ for (const [name, shape] of Object.entries(shapes)) {
     for (const writer of fetchersOf(all, "a")) {
       const written = await writer(url, { method: "PUT", body: "1" });
       const session = written.headers.get("ankylo-session") ?? "";
+      const { versionstamp } = await written.json();
       const headers = { "ankylo-session": session };
       for (const query of ["", "?consistency=eventual"]) {
         for (const own of fetchersOf(all, "a")) {
           equal(await (await own(url + query, { headers })).text(), "1");
         }
         for (const other of fetchersOf(all, "b")) {
-          const { code, header } = await (await other(url + query, { headers })).json();
-          deepEqual([code, header], ["version_abandoned", "Ankylo-Session"]);
+          for (const given of [session, versionstamp]) {
+            const response = await other(url + query, { headers: { "ankylo-session": given } });
+            const { code, header } = await response.json();
+            deepEqual([code, header], ["version_abandoned", "Ankylo-Session"]);
+          }
         }
       }
       equal(await (await writer(`${url}?at=${session}`)).text(), "1");
@@ -50,6 +73,7 @@ Deno.test("a client that moves to another site reports that once, also after a w
   await using all = await LinkedClusters.open({ a: {}, b: {} });
   await all.link("a", "b");
   await all.settled();
+  await all.clock.sleep(2_000);
   all.cut("a", "b");
   const [[a], [b]] = [fetchersOf(all, "a"), fetchersOf(all, "b")];
   let current = a;
@@ -62,7 +86,80 @@ Deno.test("a client that moves to another site reports that once, also after a w
   await (await a(url, { method: "PUT", body: "2" })).text();
   for await (const _ of db.watch({ key: "k" }, { from })) break;
   notEqual(db.session, from);
+  equal(await db.get("k"), "2");
   current = b;
   await rejects(db.get("k"), { code: "gone" });
   equal(await db.get("k"), undefined);
+});
+
+Deno.test("sessions have no tag until every site accepts it, also one beyond a neighbor", async () => {
+  await using all = await LinkedClusters.open({ a: {}, b: {}, old: {} });
+  all.onTheWay = ({ from, bytes }) => {
+    const { head, ...body } = decodeMessage(bytes);
+    if (from !== "old" || head === undefined) return bytes;
+    return encodeMessage({ ...body, head: { ...head, acceptTags: undefined } });
+  };
+  const tags = async () => {
+    await all.clock.sleep(10_000);
+    const writes = [await write(all, "a"), await write(all, "b")];
+    return writes.map(({ session }) => isTagged(session));
+  };
+  await all.link("a", "b");
+  deepEqual(await tags(), [true, true]);
+  const earlier = await write(all, "a");
+  await all.link("b", "old");
+  deepEqual(await tags(), [false, false]);
+  const { versionstamp } = await write(all, "a");
+  equal(await refuses(all, "a", versionstamp), false);
+  all.onTheWay = ({ bytes }) => bytes;
+  deepEqual(await tags(), [true, true]);
+  for (const session of [earlier.session, versionstamp]) {
+    equal(await refuses(all, "a", session), false);
+  }
+});
+
+for (const [name, shape] of Object.entries({ ...shapes, replicated: { nodeCount: 3 } })) {
+  Deno.test(`no node refuses a session of its own site while links come and go [${name}]`, async () => {
+    await using all = await LinkedClusters.open({ a: shape, b: {} });
+    const [a, nodes] = [all.site("a"), fetchersOf(all, "a")];
+    const sessions = new Set<string>();
+    let isOver = false;
+    const writing = (async () => {
+      for (let count = 0; !isOver; count++, await all.clock.sleep(40)) {
+        const response = await nodes[count % nodes.length](url, { method: "PUT", body: "1" });
+        await response.text();
+        sessions.add(response.headers.get("ankylo-session") ?? "");
+      }
+    })();
+    const refused = [];
+    for (const isLinked of [true, false, true]) {
+      await (isLinked ? all.link("a", "b") : a.links.order("b", "remove", a.soon));
+      await all.clock.sleep(3_000);
+      const { session, versionstamp } = await write(all, "a");
+      deepEqual([isTagged(session), await refuses(all, "a", versionstamp)], [isLinked, isLinked]);
+      for (const one of [...sessions]) if (await refuses(all, "a", one)) refused.push(one);
+    }
+    isOver = true;
+    await writing;
+    deepEqual(refused, []);
+  });
+}
+
+Deno.test("the IDs of a watch are sessions only for a request with one", async () => {
+  await using all = await LinkedClusters.open({ a: {}, b: {} });
+  await all.link("a", "b");
+  await all.settled();
+  const before = await write(all, "a");
+  const { session, versionstamp } = await write(all, "a");
+  const idsWith = async (headers: Record<string, string>) => {
+    const watch = `http://127.0.0.1/v1/watch?key=k&from=${before.session}`;
+    const { body } = await fetchersOf(all, "a")[0](watch, { headers });
+    let text = "";
+    for await (const part of body?.pipeThrough(new TextDecoderStream()) ?? []) {
+      if ((text += part).includes("event: set")) break;
+    }
+    return text.match(/(?<=^id: ).*/gm);
+  };
+  deepEqual(await idsWith({}), [before.versionstamp, versionstamp]);
+  deepEqual(await idsWith({ "ankylo-session": session }), [before.session, session]);
 });

@@ -64,14 +64,14 @@ export class Application {
     };
   }
 
+  /** Returns a further client of this process. */
+  connect(url: string, options: { fetch: typeof fetch; session?: string }): Client {
+    return connect(url, { ...options, timeout: "2s", routing: false, onWarning() {} });
+  }
+
   #clientOf(site: Site): Client {
-    const options = {
-      fetch: this.fetchOf(site),
-      timeout: "2s",
-      routing: false,
-      onWarning() {},
-    } as const;
-    const db = this.#clients.get(site) ?? connect(`http://${site.name}`, options);
+    const db = this.#clients.get(site) ??
+      this.connect(`http://${site.name}`, { fetch: this.fetchOf(site) });
     this.#clients.set(site, db);
     return db;
   }

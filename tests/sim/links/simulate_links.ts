@@ -3,7 +3,8 @@
  *
  * 1. Each cluster writes alone. Then the links are made, while clients go on.
  * 2. Without faults, a write is sent at most three times.
- * 3. Faults strike the way between the clusters, their nodes, and their pasts (`faults.ts`).
+ * 3. Faults strike the way between the clusters, their nodes, and their pasts (`faults.ts`). A client moves
+ *    between the clusters with its session (`traveller.ts`).
  * 4. Within 10 s of the healing all agree with each other and with the oracle (`judge.ts`), and stay so.
  * 5. Some conflicts are decided in one cluster, and end in all.
  *
@@ -26,6 +27,7 @@ import { whyNotGone } from "./oracle.ts";
 import { drawPlan, type Plan, sourcesOf, wide } from "./plan.ts";
 import { Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
+import { Traveller } from "./traveller.ts";
 import { eventually, pause, type World } from "./world.ts";
 import { type Step, Way } from "./way.ts";
 import { judgeLeaks } from "../checkers/leak_judge.ts";
@@ -75,7 +77,10 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     await setPolicies(stage);
     if (plan.hasFieldAdds) await Promise.all(sites.map(enableUpdates));
     await judgeEchoes(stage, clients);
+    const traveller = new Traveller(stage);
+    await traveller.begin();
     stage.isBusy = true;
+    running.push(traveller.run(() => isOver));
     const stopQueue = queue?.start();
     await strike(stage);
     isOver = true;

@@ -15,8 +15,10 @@ const sites = ["east", "west"].map((name, place) => (
 const links = [{ caller: "east", called: "west", direction: "both", prefixes: ["p/"] }] as const;
 const plan = { sites, links, upsets: [], durationMs: 4_000, hasQueue: false, hasFieldAdds: false };
 
+// Guarantee: CON-5
 Deno.test("two linked clusters weather some seconds of faults", async () => {
-  const { fingerprint } = await simulateLinks(1, { plan });
+  const { fingerprint, counts } = await simulateLinks(1, { plan });
+  ok(counts.has("sessions refused") && counts.has("reads in a moving session"));
   if (isSweep) equal((await simulateLinks(1, { plan })).fingerprint, fingerprint);
 });
 

@@ -323,8 +323,9 @@ class Call:
     def _result_of(self, response: Response, content: bytes) -> Any:
         request, status, body = self._request, response.status, _object_in(content)
         if status >= 300:
-            # The cluster was restored to before this client's session. One call reports that.
-            if status == 410 and "header" in body and not (self._write and self._write.is_stranded):
+            # The cluster was restored to before the session, or is another site. One call reports it.
+            is_refused = body.get("header") == "Ankylo-Session"
+            if is_refused and not (self._write and self._write.is_stranded):
                 self._connection.session = NO_SESSION
             problem = {**body, "status": status}
             if status < 400 and "location" in response.headers:

@@ -68,9 +68,6 @@ class Connection:
     def saw(self, version: str) -> None:
         if version > self.session:
             with self._mutex():
-                # The last four digits of a session name its site. A versionstamp has zeros there.
-                if version.endswith("0000"):
-                    version = version[:-4] + self.session[-4:]
                 self.session = max(self.session, version)
 
     def start_cleanup(self, work: Callable[[], Awaitable[None]]) -> Event:
