@@ -43,6 +43,8 @@ export interface SupervisionOptions {
 /** The longest time between SIGTERM and SIGKILL after a loss. */
 const graceMsMax = 5_000;
 const pollMs = 50;
+/** The exit code of a command that SIGTERM has ended. */
+const terminatedCode = 143;
 /** Interval at which the processes of a command that shuts down are listed. */
 const checkMs = 250;
 
@@ -61,6 +63,9 @@ export async function runSupervised(
   const [program, ...args] = withInheritedHangUp(command);
   const watchdog = Watchdog.start(graceMsOf(options.ttl));
   try {
+    await watchdog?.arm(held.remainingMs - graceMsOf(options.ttl));
+    options.interruption?.signal.throwIfAborted();
+    if (held.signal.aborted) return { code: terminatedCode, wasStopped: true };
     const env = { ...options.env, ...watchdog?.env };
     const child = new Deno.Command(program, { args, env }).spawn();
     return await new Supervisor(child, held, { ...options, watchdog }).run();

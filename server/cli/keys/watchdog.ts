@@ -10,10 +10,11 @@
 import { ignoring } from "../../../storage/env/mod.ts";
 
 /**
- * Arguments: the variable, and the seconds between SIGTERM and SIGKILL. Input: the command's process ID, then lines of
- * `in SECONDS` (stop unless another such line comes by then), `term` (only send SIGTERM), `check` (exit if no process
- * is left, or else print a line), `stop SECONDS` or `leave`. The end of input means stop, and SIGUSR2 means kill.
- * It exits with 3 if it has stopped the command without a line of `stop`.
+ * Arguments: the variable, and the seconds between SIGTERM and SIGKILL. Input: the seconds until the first deadline,
+ * if there is one, which it confirms with a line; the command's process ID; then lines of `in SECONDS` (stop unless
+ * another such line comes by then), `term` (only send SIGTERM), `check` (exit if no process is left, or else print a
+ * line), `stop SECONDS` or `leave`. The end of input means stop, and SIGUSR2 means kill. It exits with 3 if it has
+ * stopped the command without a line of `stop`.
  */
 const script = String.raw`
 mark=$1 grace=$2 timer= code=3
@@ -52,8 +53,7 @@ after() {
   (sleep $1 & trap 'kill -KILL $!; wait; exit' TERM; wait $! && kill -$2 $$) >/dev/null &
   timer=$!
 }
-stop() {
-  trap '' USR1
+halt() {
   after $grace USR2
   scan
   kill -TERM $pids
@@ -64,14 +64,21 @@ stop() {
     kill -KILL $pids
     scan
   done
-  finish $code
 }
+stop() { trap '' USR1; halt; finish $code; }
 finish() { trap '' USR1; cancel; kill -TERM -$$; exit $1; }
-late=
+late= pids= overdue= woken=
 trap : TERM INT HUP PIPE
 trap 'late=1' USR2
-read -r pids || { pids=; stop; }
+# If ankylo is paused before it names the command, that either has the variable, or starts later and is stopped then.
+trap 'halt; cancel; late= overdue=1 woken=1' USR1
+read -r seconds && [ -n "$seconds" ] && after $seconds USR1
+echo
+until read -r named; do [ -n "$woken" ] || break; woken=; done
+trap 'overdue=1' USR1
+pids=$named
 trap stop USR1
+[ -z "$overdue" ] || stop
 while read -r order seconds; do
   case $order in
     in) after $seconds USR1 ;;
@@ -95,6 +102,7 @@ export class Watchdog {
   readonly exited: Promise<boolean>;
   readonly #process: Deno.ChildProcess;
   readonly #input: WritableStreamDefaultWriter<Uint8Array>;
+  readonly #armed = Promise.withResolvers<void>();
   #isChecking = false;
 
   private constructor(graceMs: number) {
@@ -110,7 +118,12 @@ export class Watchdog {
       detached: true,
     }).spawn();
     this.#input = this.#process.stdin.getWriter();
-    const replies = new WritableStream({ write: () => void (this.#isChecking = false) });
+    const replies = new WritableStream({
+      write: () => {
+        this.#isChecking = false;
+        this.#armed.resolve();
+      },
+    });
     this.exited = Promise.all([this.#process.status, this.#process.stdout.pipeTo(replies)])
       .then(([{ code }]) => code === stoppedCode);
   }
@@ -122,7 +135,13 @@ export class Watchdog {
     return ignoring(Deno.errors.NotFound, () => new Watchdog(graceMs));
   }
 
-  /** Names the command. This comes first. */
+  /** Sets the first deadline, and resolves once its timer runs. The command must not start before. */
+  async arm(delayMs: number): Promise<void> {
+    this.#send(delayMs < Infinity ? secondsOf(delayMs) : "");
+    await Promise.race([this.#armed.promise, this.exited]);
+  }
+
+  /** Names the command. This follows `arm`. */
   watch(pid: number): void {
     this.#send(`${pid}`);
   }

@@ -267,6 +267,54 @@ for (const signal of ["SIGKILL", "SIGSTOP", "SIGINT"] as const) {
   );
 }
 
+// Guarantee: LCK-2
+for (const moment of ["before", "after"]) {
+  Deno.test(
+    `a command is stopped if its supervisor is paused just ${moment} it starts it`,
+    slow,
+    async () => {
+      using tree = family();
+      const keys = import.meta.resolve("../../../../server/cli/keys/");
+      // The pause before the start ends once the first deadline has passed. The other lasts until the command is gone.
+      const program = `import { runSupervised } from "${keys}supervised_command.ts";
+      const { spawn } = Deno.Command.prototype;
+      let count = 0;
+      Deno.Command.prototype.spawn = function () {
+        if (++count === 1) return spawn.call(this);
+        if (${
+        moment === "before"
+      }) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
+        const child = spawn.call(this);
+        if (${moment === "after"}) Deno.kill(Deno.pid, "SIGSTOP");
+        return child;
+      };
+      const held = { signal: new AbortController().signal, remainingMs: 3000 };
+      const running = runSupervised(${JSON.stringify(tree.command)}, held, { ttl: "5s", env: {} });
+      // Only the first deadline can stop the command.
+      held.remainingMs = Infinity;
+      Deno.exit((await running).wasStopped ? 0 : 1);`;
+      await using supervisor = new RunningProcess(["eval", program]);
+      if (moment === "after") {
+        try {
+          await tree.started();
+          await untilPasses(() => deepEqual(tree.living(), []));
+        } finally {
+          supervisor.signal("SIGCONT");
+        }
+      }
+      equal(await supervisor.ended, 0);
+    },
+  );
+}
+
+Deno.test("a command does not start if its lock is lost before its watchdog is ready", async () => {
+  const loss = new AbortController();
+  const held = { signal: loss.signal, remainingMs: 600_000 };
+  const running = runSupervised(["/no/such/program"], held, { ttl: "1h", env: {} });
+  loss.abort();
+  equal((await running).wasStopped, true);
+});
+
 Deno.test(
   "without the permission to run a shell, ankylo lock still stops its command",
   slow,
