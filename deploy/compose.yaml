@@ -30,6 +30,10 @@ x-node: &node
   depends_on:
     keys:
       condition: service_completed_successfully
+    # Nodes archive their last writes when they stop, so the store must stop after them. This needs Compose 2.20.
+    store:
+      condition: service_started
+      required: false
   restart: unless-stopped
   # Allows time to transfer leadership and finish running requests.
   stop_grace_period: 30s

@@ -85,7 +85,7 @@ Deno.test(
   },
 );
 
-Deno.test("SIGTERM names the archive that it cannot complete, and exits with 0", long, async () => {
+Deno.test("SIGTERM names the archive that it cannot complete, and exits with 3", long, async () => {
   await withFolder(async (folder) => {
     const archive = `file://${folder}/archive`;
     const cluster = await ClusterProcesses.start({

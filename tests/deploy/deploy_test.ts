@@ -339,3 +339,10 @@ function unknownWords(program: Command, text: string): string[] {
     !command.options.some(({ long }) => long === flag.replace(/[.,;:)\]]+$/, ""))
   );
 }
+
+Deno.test("Compose stops the archive's store after the nodes", () => {
+  const [compose] = parseAllDocuments(files.get("deploy/compose.yaml") ?? "", { merge: true });
+  for (const name of ["node1", "node2", "node3"]) {
+    equal(compose.toJS().services[name].depends_on.store.required, false);
+  }
+});

@@ -103,6 +103,7 @@ Deno.test(
       const cluster = await StoppingCluster.open(layouts[seed % layouts.length]);
       for (let count = 0; count < 3; count++) {
         await stopUnderLoad(cluster, { random, spreadMs: [0, 40, 2_000][random.below(3)] });
+        deepEqual(cluster.doubts, []);
         await cluster.checkComplete();
         await cluster.start();
         // The next stop may come before any node has claimed the archive.
@@ -114,6 +115,18 @@ Deno.test(
     }
   }),
 );
+
+Deno.test("an idle cluster stops without a doubt, also soon after a restart", long, async () => {
+  const cluster = await StoppingCluster.open({ names: three });
+  for (const [a, b, c] of [[0, 0, 0], [0, 3, 6], [30, 0, 30], [0, 2_000, 12_000]]) {
+    await cluster.member("a").put("key", `${c}`);
+    await cluster.run(9_000);
+    await cluster.stop({ a, b, c });
+    deepEqual([cluster.complaints, cluster.doubts], [[], []]);
+    await cluster.start();
+  }
+  await cluster.stopAll();
+});
 
 Deno.test("the last majority archives at once if the archiver has stopped first", async () => {
   const cluster = await StoppingCluster.open({ names: three });
