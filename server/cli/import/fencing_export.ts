@@ -34,7 +34,7 @@ export function readExportedWrite(
   // It would also delete all that the successor has written to the partition since.
   const reason = "this partition was dropped, which an import does not repeat. To apply it, run " +
     `\`ankylo partition drop\`, and then import again with --skip-lines ${line}`;
-  return { line, key, reason };
+  return { line, key, reason, isLogged: true };
 }
 
 function keyOf({ key, keyBase64 }: Fields): string | Uint8Array {

@@ -30,7 +30,7 @@ export function defineImport(command: Command, io: CliIo): void {
       "build keys from the fields of records, such as 'user/{id}'; {#} is the record's number, and {#key} its name in a JSON object",
     )
     .option("--last-wins", "accept repeated keys, as in a log, and keep the last record of each")
-    .option("--keep-going", "store the valid records of a file that has invalid ones")
+    .option("--keep-going", "store the valid records of a source that has invalid ones")
     .option("--key-prefix <text>", "prepend this text to every key")
     .option("--prefix <prefix>", "etcd and Redis servers: read only keys with this prefix")
     .addOption(

@@ -72,7 +72,6 @@ const scopes: Partial<Record<keyof ImportOptions, readonly string[]>> = {
   format: fileFormats,
   encoding: fileFormats.filter((format) => format !== "deno-kv"),
   lastWins: fileFormats,
-  keepGoing: fileFormats,
   key: ["ndjson", "json", ...tables],
   skipLines: ["ndjson", ...tables],
   records: ["json"],

@@ -13,7 +13,7 @@ import { onSignals } from "../support/signals.ts";
 import { clientOf, rangeClientOf } from "../support/verb_options.ts";
 import { isRegularFile } from "./byte_input.ts";
 import { type InputRecord, keyLabel } from "./changes.ts";
-import { rejectionChecker } from "./cluster_limits.ts";
+import { RejectionChecker } from "./cluster_limits.ts";
 import { openFileList } from "./file_list.ts";
 import { checkEncoding, lineFormats, openFileSource } from "./file_source.ts";
 import { heapBound } from "../support/heap_bound.ts";
@@ -29,7 +29,13 @@ import { reportRepeats } from "./repeated_keys.ts";
 import { ImportReport } from "./report.ts";
 import { ImportSender } from "./sender.ts";
 import { endpointsOf } from "./server_address.ts";
-import type { ImportSource, LeaseTarget, OpenServerSource, SourceContext } from "./source.ts";
+import type {
+  ImportChunk,
+  ImportSource,
+  LeaseTarget,
+  OpenServerSource,
+  SourceContext,
+} from "./source.ts";
 import { staged } from "./staging.ts";
 import { type ImportTarget, previewTarget, writingTarget } from "./targets.ts";
 
@@ -38,6 +44,7 @@ interface Run {
   readonly options: ImportOptions;
   readonly report: ImportReport;
   readonly stop: AbortController;
+  readonly checker: RejectionChecker;
   /** Set if pipes are read twice. */
   readonly pipes?: PipeCopies;
 }
@@ -78,7 +85,11 @@ export async function runImport(
   await using pipes = dryRun || verify || key !== undefined || lastWins
     ? undefined
     : new PipeCopies();
-  const run = { io, options, report, stop: new AbortController(), pipes };
+  const checker = new RejectionChecker({
+    client: clientOf(io, options).retryOverload(io),
+    isNamed: true,
+  });
+  const run = { io, options, report, stop: new AbortController(), pipes, checker };
   using leases = new LeaseCopies(client, report);
   const source = await openSource(names, run, leaseTargetOf(run, leases));
   try {
@@ -215,42 +226,73 @@ function lossErrorOf(found: ImportReport, { options, report }: Run): CliError | 
   );
 }
 
-/** Returns the error for what an import from a server would lose. */
+/** Returns the error for what an import from a server would lose, or for its invalid records. */
 async function checkServer(
   source: ImportSource<InputRecord>,
-  run: Run,
+  { names, ...run }: Run & { readonly names: readonly string[] },
 ): Promise<CliError | undefined> {
-  const { io, options } = run;
+  const { io, options, stop } = run;
+  if (source.check === undefined) return undefined;
   const found = new ImportReport();
-  await source.check?.({
+  await source.check({
     client: clientOf(io, options).retryOverload(io),
     keyPrefix: options.keyPrefix ?? "",
     ignore: options.ignore ?? [],
     omit: (...given) => found.omit(...given),
   });
-  return lossErrorOf(found, run);
+  const lossError = lossErrorOf(found, run);
+  if (lossError !== undefined || options.keepGoing === true) return lossError;
+  const silent = { ...silenced(run), options: { ...options, follow: false } };
+  const leases = options.leasesAsTtl === true ? undefined : namedLeases(() => {});
+  const snapshot = await openSource(names, silent, leases);
+  const invalid = new ImportReport();
+  try {
+    await checkChunks(snapshot.chunks(), { ...run, report: invalid });
+  } finally {
+    await snapshot.close();
+  }
+  stop.signal.throwIfAborted();
+  return lossErrorOf(invalid, run);
 }
 
-/** Returns a pipeline that stores nothing, and reports the records that the cluster would reject. */
-function checkingPipeline(
-  { io, options, report }: Run,
+/** Returns a run for a check. The import itself reports everything that does not refuse it. */
+function silenced(run: Run): Run {
+  const io = Object.create(run.io, { writeError: { value() {} } });
+  return { ...run, io, report: new ImportReport() };
+}
+
+/** Stores nothing, and reports the records that the cluster would reject. Returns the finished pipeline. */
+async function checkChunks(
+  chunks: AsyncIterable<ImportChunk<InputRecord>> | Iterable<ImportChunk<InputRecord>>,
+  { options, report, stop, checker }: Run,
   { seen, onProgress }: { readonly seen?: KeySet; onProgress?(bytes: number): void } = {},
-): ImportPipeline {
-  const check = rejectionChecker({ client: clientOf(io, options), isNamed: false });
-  return new ImportPipeline({
+): Promise<ImportPipeline> {
+  const errors: unknown[] = [];
+  const pipeline = new ImportPipeline({
     ...options,
     keyPrefix: options.keyPrefix ?? "",
     report,
     seen,
     async apply(changes) {
-      for (const [at, reason] of (await check(changes)).entries()) {
+      for (const [at, reason] of (await checker.reasonsFor(changes)).entries()) {
         const { line, id } = changes[at];
         if (reason !== undefined) report.fail({ line, key: keyLabel(id), reason });
       }
     },
     onCheckpoint: ({ progress }) => void (progress && onProgress?.(progress)),
-    onError() {},
+    onError: (error) => void errors.push(error),
   });
+  const boundHeap = heapBound();
+  for await (const chunk of chunks) {
+    // The writes that precede a drop in a log must be stored before the operator repeats the drop.
+    const records = chunk.records.filter((record) => !("reason" in record && record.isLogged));
+    await pipeline.add({ ...chunk, records });
+    boundHeap();
+    stop.signal.throwIfAborted();
+  }
+  await pipeline.flush();
+  if (errors.length > 0) throw errors[0];
+  return pipeline;
 }
 
 /** Reads files or copies of pipes once more, and returns the error for repeated keys or for losses. */
@@ -259,27 +301,13 @@ async function checkFiles(
   run: Run,
   onProgress: (bytes: number) => void,
 ): Promise<CliError | undefined> {
-  const { io, options, report, stop } = run;
-  // The import itself reports everything else.
-  const silent = {
-    ...run,
-    io: Object.create(io, { writeError: { value() {} } }),
-    report: new ImportReport(),
-  };
+  const { options, report } = run;
+  const silent = silenced(run);
   const source = await openSource(names, silent, undefined);
   const seen = options.lastWins === true ? undefined : new KeySet();
-  const pipeline = checkingPipeline(silent, { seen, onProgress });
-  const boundHeap = heapBound();
   try {
-    for await (const chunk of source.chunks()) {
-      await pipeline.add(chunk);
-      boundHeap();
-      stop.signal.throwIfAborted();
-    }
-    await pipeline.flush();
-    // The writes that precede a drop in a log must be stored before the operator repeats the drop.
-    const keepGoing = options.keepGoing === true || pipeline.hasLoggedWrites;
-    const lossError = lossErrorOf(silent.report, { ...run, options: { ...options, keepGoing } });
+    const pipeline = await checkChunks(source.chunks(), silent, { seen, onProgress });
+    const lossError = lossErrorOf(silent.report, run);
     if (lossError !== undefined || seen === undefined || pipeline.hasLoggedWrites) return lossError;
     const findings = { isDistinct: false, isLog: false, hasTemplate: false };
     return reportRepeats(report, { ...findings, repeats: pipeline.repeats() });
@@ -372,7 +400,9 @@ async function transfer(
   });
   let isFollowing = false;
   try {
-    if (isWriting) refuse(omissionError(report, options) ?? await checkServer(source, run));
+    if (isWriting) {
+      refuse(omissionError(report, options) ?? await checkServer(source, { ...run, names }));
+    }
     if (isReadTwice) {
       const onProgress = (bytes: number): void =>
         bar.update(isHalved ? bytes / 2 : bytes, source.total);
@@ -381,14 +411,19 @@ async function transfer(
     const found = new ImportReport();
     const examine = async (records: readonly InputRecord[]): Promise<void> => {
       found.where = report.where;
-      const checking = checkingPipeline({ ...run, report: found });
-      await checking.add({ records });
-      await checking.flush();
+      await checkChunks([{ records }], { ...run, report: found });
     };
     const check = (repeats: Repeats | undefined): void =>
       refuse(repeatsErrorOf(repeats) ?? lossErrorOf(found, run) ?? omissionError(report, options));
     const chunks = isStaged && seen !== undefined
-      ? staged(source.chunks(), { keys: seen, keyPrefix, report, examine, check })
+      ? staged(source.chunks(), {
+        keys: seen,
+        keyPrefix,
+        report,
+        examine,
+        check,
+        rules: await run.checker.rules(),
+      })
       : source.chunks();
     for await (const chunk of chunks) {
       await pipeline.add(chunk);

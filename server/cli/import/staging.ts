@@ -7,10 +7,10 @@
 import { Buffer } from "node:buffer";
 import { setImmediate } from "node:timers/promises";
 import { ignoring } from "../../../storage/env/mod.ts";
-import { valueSizeBytesDefault } from "../../node/defaults.ts";
 import { bytesOfText } from "../../node/values.ts";
 import { keySizeBytesMax } from "../../wire/limits.ts";
 import type { InputRecord } from "./changes.ts";
+import type { ClusterRules } from "./cluster_rules.ts";
 import type { KeySet, Repeats } from "./key_set.ts";
 import { noSpaceError } from "./repeated_keys.ts";
 import type { ImportReport } from "./report.ts";
@@ -23,6 +23,7 @@ interface StagingOptions {
   readonly keys: KeySet;
   readonly keyPrefix: string;
   readonly report: ImportReport;
+  readonly rules: ClusterRules;
   /** Called in the first pass with the records that may be invalid. */
   examine(records: readonly InputRecord[]): Promise<void>;
   /** Called between the two passes, with undefined if the keys could not be sorted. Throws to refuse the source. */
@@ -32,19 +33,23 @@ interface StagingOptions {
 /** Each pass makes up half of the progress. */
 export async function* staged(
   chunks: AsyncIterable<Chunk>,
-  { keys, keyPrefix, report, examine, check }: StagingOptions,
+  { keys, keyPrefix, report, rules, examine, check }: StagingOptions,
 ): AsyncGenerator<Chunk> {
   using spool = new Spool();
   let total = 0;
   for await (const { skipped = [], ...chunk } of chunks) {
+    const suspects: InputRecord[] = [];
     try {
-      for (const record of [...skipped, ...chunk.records]) {
-        if ("value" in record) keys.add(bytesOfText(keyPrefix + record.key));
+      for (const [at, record] of [...skipped, ...chunk.records].entries()) {
+        const id = "value" in record ? bytesOfText(keyPrefix + record.key) : undefined;
+        if (id !== undefined) keys.add(id);
+        if (at >= skipped.length && (id === undefined || mayBeRejected(id, record, rules))) {
+          suspects.push(record);
+        }
       }
     } catch (cause) {
       throw noSpaceError(cause);
     }
-    const suspects = chunk.records.filter((record) => mayBeInvalid(record, keyPrefix));
     if (suspects.length > 0) await examine(suspects);
     if (!spool.add(pack(chunk, report.where))) throw noSpaceError();
     total = chunk.progress ?? total;
@@ -60,12 +65,12 @@ export async function* staged(
   }
 }
 
-/** A document is valid unless a size is wrong. A UTF-16 code unit takes at most three bytes of UTF-8. */
-function mayBeInvalid(record: InputRecord, keyPrefix: string): boolean {
-  if ("reason" in record) return true;
+/** Only a string can hide an object from an index. A UTF-16 code unit takes at most three bytes of UTF-8. */
+function mayBeRejected(id: string, record: InputRecord, rules: ClusterRules): boolean {
   const { key, value } = record as { key: string; value: string };
-  return key === "" || 3 * (keyPrefix.length + key.length) > keySizeBytesMax ||
-    3 * value.length > valueSizeBytesDefault;
+  return id === "" || id.length > keySizeBytesMax || !key.isWellFormed() || value.startsWith('"') ||
+    3 * value.length > (rules.valueSizeBytesMax ?? Infinity) ||
+    (rules.whyReadOnly(id) ?? rules.whyFull(id)) !== undefined;
 }
 
 /** A document is its line, its key and the length of its text. A rejection stays as it is. */

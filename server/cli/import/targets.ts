@@ -12,7 +12,7 @@ import { grouped, shorten, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { batchOperationOf } from "./batch_body.ts";
 import { type Change, keyLabel } from "./changes.ts";
-import { type LimitOptions, rejectionChecker } from "./cluster_limits.ts";
+import { type LimitOptions, RejectionChecker } from "./cluster_limits.ts";
 import { isJobChange, type JobChange, JobImport, withTakenAsJobs } from "./job_import.ts";
 import type { LeaseCopies } from "./lease_copies.ts";
 import { type Outcomes, writeWithLeases } from "./leased_writes.ts";
@@ -113,10 +113,10 @@ export function previewTarget(
   { report, ...limits }: LimitOptions & { readonly report: ImportReport },
 ): ImportTarget {
   const first: { key: string; contentType: string; preview: string; ttl?: string }[] = [];
-  const check = rejectionChecker(limits);
+  const checker = new RejectionChecker(limits);
   return {
     async apply(given) {
-      const reasons = await check(given);
+      const reasons = await checker.reasonsFor(given);
       const changes = given.filter(({ id, line }, index) => {
         const reason = reasons[index];
         if (reason !== undefined) report.fail({ line, key: keyLabel(id), reason });

@@ -16,6 +16,7 @@ import { withoutRoleType } from "../../queues/formats/role_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import { grouped, visible } from "../support/output.ts";
 import { type Change, keyLabel, withTtlForLease } from "./changes.ts";
+import type { ImportOperation } from "./import_line.ts";
 import { KeySet } from "./key_set.ts";
 import type { ImportReport } from "./report.ts";
 import type { ImportSender, OperationResult } from "./sender.ts";
@@ -90,6 +91,21 @@ export function verifyingTarget(
   };
 }
 
+/** Tells whether the result of a get has the value that an operation writes. */
+export function isStoredValue(operation: ImportOperation, found: OperationResult): boolean {
+  const { contentType } = withoutRoleType(operation);
+  const bytes = Buffer.from(operation.valueBase64, "base64");
+  // A batch embeds text and JSON in its response, so the expected value is rendered the same way.
+  return found.valueBase64 !== undefined
+    ? found.valueBase64 === bytes.toBase64()
+    : JSON.stringify(found.value) === JSON.stringify(
+      (parseExactJson(
+        `{${contentJson({ bytes, contentType, version: 0, expiresAt: undefined })}}`,
+      ) as OperationResult)
+        .value,
+    );
+}
+
 function summarize(
   database: DatabaseSync,
   compared: number,
@@ -123,17 +139,7 @@ function differenceOf(
   if (found.contentType !== contentType) {
     return `the content type is ${found.contentType}, not ${contentType}`;
   }
-  const bytes = Buffer.from(operation.valueBase64, "base64");
-  // A batch embeds text and JSON in its response, so the expected value is rendered the same way.
-  const isSame = found.valueBase64 !== undefined
-    ? found.valueBase64 === bytes.toBase64()
-    : JSON.stringify(found.value) === JSON.stringify(
-      (parseExactJson(
-        `{${contentJson({ bytes, contentType, version: 0, expiresAt: undefined })}}`,
-      ) as OperationResult)
-        .value,
-    );
-  if (!isSame) return "the value differs";
+  if (!isStoredValue(operation, found)) return "the value differs";
   if (found.lease !== operation.lease) {
     return operation.lease === undefined
       ? "has a lease only in the cluster"

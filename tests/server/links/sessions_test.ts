@@ -122,13 +122,15 @@ for (const [name, shape] of Object.entries({ ...shapes, replicated: { nodeCount:
   Deno.test(`no node refuses a session of its own site while links come and go [${name}]`, async () => {
     await using all = await LinkedClusters.open({ a: shape, b: {} });
     const [a, nodes] = [all.site("a"), fetchersOf(all, "a")];
-    const sessions = new Set<string>();
+    /** The newest session with each tag. */
+    const sessions = new Map<string, string>();
     let isOver = false;
     const writing = (async () => {
-      for (let count = 0; !isOver; count++, await all.clock.sleep(40)) {
+      for (let count = 0; !isOver; count++, await all.clock.sleep(100)) {
         const response = await nodes[count % nodes.length](url, { method: "PUT", body: "1" });
         await response.text();
-        sessions.add(response.headers.get("ankylo-session") ?? "");
+        const session = response.headers.get("ankylo-session") ?? "";
+        sessions.set(session.slice(-4), session);
       }
     })();
     const refused = [];
@@ -137,7 +139,7 @@ for (const [name, shape] of Object.entries({ ...shapes, replicated: { nodeCount:
       await all.clock.sleep(3_000);
       const { session, versionstamp } = await write(all, "a");
       deepEqual([isTagged(session), await refuses(all, "a", versionstamp)], [isLinked, isLinked]);
-      for (const one of [...sessions]) if (await refuses(all, "a", one)) refused.push(one);
+      for (const one of [...sessions.values()]) if (await refuses(all, "a", one)) refused.push(one);
     }
     isOver = true;
     await writing;

@@ -46,3 +46,18 @@ Deno.test("import applies the last write of each key in a fencing export", () =>
     equal((await entries()).length, 2);
     match((await importing([remove({})])).stderr, /one of key and keyBase64/);
   }));
+
+Deno.test("a malformed line of a fencing export refuses the import, and a drop does not", () =>
+  withNode(async (run) => {
+    const line = JSON.stringify(put({ key: "a", value: "new" }));
+    const drop = JSON.stringify({ op: "drop", key: "p/1/", ...commit });
+    const count = async () => (await run(["list", "--count"])).stdout;
+    for (const wrong of ["{", JSON.stringify(remove({}))]) {
+      const { stderr } = await run(["import", "-"], { stdin: [line, drop, wrong].join("\n") });
+      match(stderr, /^line 3: .*Nothing was stored/s);
+      equal(await count(), "0\n");
+    }
+    const { exitCode, stderr } = await run(["import", "-"], { stdin: `${line}\n${drop}` });
+    match(stderr, /^line 2: this partition was dropped/);
+    deepEqual([exitCode, await count()], [1, "1\n"]);
+  }));

@@ -64,7 +64,7 @@ Deno.test(
       await expectOutcome(load("--prefix", "a[1]*"), 0, /imported 1 /);
       equal((await stored(url, "a%5B1%5D*"))?.text, "Grüße");
       await expectOutcome(
-        load("--max-record-size", "4KiB", "--ignore", "stream"),
+        load("--max-record-size", "4KiB", "--ignore", "stream", "--keep-going"),
         1,
         /imported 9 /,
         /key list: .*4096/,
@@ -250,4 +250,17 @@ Deno.test(
         await expectOutcome(run(["import", url]), 1, /source_unsupported.*cluster mode/);
       }
     }),
+);
+
+Deno.test(
+  "import redis:// stores nothing if the cluster would refuse a value",
+  needsRedis,
+  () =>
+    withNode(async (run, { url }, folder) => {
+      await using redis = await startRedis(folder);
+      await redis.command("MSET", "small", "1", "large", "x".repeat(2_049));
+      await expectOutcome(run(["import", redis.url]), 1, /large: value_too_large.*Nothing was/s);
+      equal(await stored(url, "small"), undefined);
+      await expectOutcome(run(["import", redis.url, "--keep-going"]), 1, /imported 1 entries/);
+    }, { valueSizeMax: "2KiB" }),
 );

@@ -24,7 +24,9 @@ function withImport(test: (run: Import, stored: () => Map<string, string>) => Pr
         (await run(["import", ...args, "--key", "{id}", "--last-wins"], { stdin })).stderr,
       () =>
         new Map(
-          sent.flatMap(({ body }) => JSON.parse(body).operations).map((
+          sent.filter(({ method }) => method === "POST").flatMap(({ body }) =>
+            JSON.parse(body).operations
+          ).map((
             { key, value },
           ) => [key, JSON.stringify(value)]),
         ),
