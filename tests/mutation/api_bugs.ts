@@ -34,8 +34,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a client that was cut while it read the state goes on without the rest",
     file: "server/routes/keys/watch_stream.ts",
-    find: 'this.#state === undefined ? progressText(this.#sentVersion) : ""',
-    replace: "progressText(this.#sentVersion)",
+    find: 'this.#state === undefined ? progressText(this.#sentVersion, this.#tag) : ""',
+    replace: "progressText(this.#sentVersion, this.#tag)",
     tests: ["tests/server/routes/keys/watch_test.ts"],
   },
   {

@@ -638,8 +638,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "events of a commit end without its id",
     file: "server/routes/keys/watch_stream.ts",
-    find: 'const id = isCommitEnd ? `id: ${versionstamp}\\n` : "";',
-    replace: 'const id = isCommitEnd ? "" : `id: ${versionstamp}\\n`;',
+    find: 'const id = isCommitEnd ? `id: ${sessionText(version, shape.tag)}\\n` : "";',
+    replace: 'const id = isCommitEnd ? "" : `id: ${sessionText(version, shape.tag)}\\n`;',
     tests: ["tests/server/routes/keys/watch_stream_test.ts"],
   },
   {

@@ -42,7 +42,7 @@ export async function indexedTextAmong(
     holdsTextObject(id, { contentType, bytes: Buffer.from(valueBase64, "base64") })
   );
   // A value from before the index may be written again.
-  const { isStoredValue } = await import("./verify.ts");
+  const { isStoredValue } = await import("./stored_value.ts");
   const stored = await client.getMany<OperationResult>(found.map(({ id }) => id));
   return found.filter(({ operation }, at) =>
     stored[at]?.contentType !== operation.contentType || !isStoredValue(operation, stored[at])

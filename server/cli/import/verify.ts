@@ -9,17 +9,15 @@
 import { Buffer } from "node:buffer";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import { contentJson } from "../../wire/entries.ts";
-import { parseExactJson } from "../../wire/exact_json.ts";
 import { parseDurationMs } from "../../wire/times.ts";
 import { withoutRoleType } from "../../queues/formats/role_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import { grouped, visible } from "../support/output.ts";
 import { type Change, keyLabel, withTtlForLease } from "./changes.ts";
-import type { ImportOperation } from "./import_line.ts";
 import { KeySet } from "./key_set.ts";
 import type { ImportReport } from "./report.ts";
 import type { ImportSender, OperationResult } from "./sender.ts";
+import { isStoredValue } from "./stored_value.ts";
 import type { ImportTarget } from "./targets.ts";
 
 const differencesShownMax = 20;
@@ -89,21 +87,6 @@ export function verifyingTarget(
       }
     },
   };
-}
-
-/** Tells whether the result of a get has the value that an operation writes. */
-export function isStoredValue(operation: ImportOperation, found: OperationResult): boolean {
-  const { contentType } = withoutRoleType(operation);
-  const bytes = Buffer.from(operation.valueBase64, "base64");
-  // A batch embeds text and JSON in its response, so the expected value is rendered the same way.
-  return found.valueBase64 !== undefined
-    ? found.valueBase64 === bytes.toBase64()
-    : JSON.stringify(found.value) === JSON.stringify(
-      (parseExactJson(
-        `{${contentJson({ bytes, contentType, version: 0, expiresAt: undefined })}}`,
-      ) as OperationResult)
-        .value,
-    );
 }
 
 function summarize(
