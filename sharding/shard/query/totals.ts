@@ -47,7 +47,7 @@ export class TotalsTable {
   readonly totals: Totals;
   /** Numbers the group values, so that the key of a group is one character per field however long they are. */
   readonly #codes = new Map<FieldValue, string>();
-  readonly #groups = new Map<string, Group>();
+  readonly #groups = new Map<FieldValue, Group>();
   readonly #meter = new StepMeter();
   /** Set if there are no group fields. */
   readonly #onlyGroup: Group | undefined;
@@ -164,7 +164,9 @@ export class TotalsTable {
     );
   }
 
-  #groupOf(values: readonly FieldValue[]): Group {
+  #keyOf(values: readonly FieldValue[]): FieldValue {
+    // With thousands of groups, lookups take most of the time, so a single field needs only one.
+    if (values.length === 1) return values[0];
     let key = "";
     for (const value of values) {
       let code = this.#codes.get(value);
@@ -172,6 +174,11 @@ export class TotalsTable {
       if (code === undefined) this.#codes.set(value, code = String.fromCharCode(this.#codes.size));
       key += code;
     }
+    return key;
+  }
+
+  #groupOf(values: readonly FieldValue[]): Group {
+    const key = this.#keyOf(values);
     let group = this.#groups.get(key);
     if (group !== undefined) return group;
     this.#groups.set(key, group = { values, count: 0, measures: this.#newMeasures() });
