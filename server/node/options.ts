@@ -53,7 +53,7 @@ export interface NodeOptions {
   readonly compareEveryMs: number;
   /** Pause after each slice of 2 ms of a comparison. */
   readonly comparePauseMs: number;
-  /** Most keys of a step in the build of an index. */
+  /** Most keys of a step in the build of an index. Steps are smaller while clients read or write. */
   readonly buildKeyCount: number;
   /** Pause after each such step while clients read or write. */
   readonly buildPauseMs: number;
@@ -100,7 +100,7 @@ export const nodeOptionsDefault: NodeOptions = {
   snapshots: {},
   compareEveryMs: 3_600_000,
   comparePauseMs: 18,
-  buildKeyCount: 256,
+  buildKeyCount: 1_024,
   buildPauseMs: 20,
   sweepEveryMs: 3_600_000,
   sampleLookMs: 1_000,

@@ -89,6 +89,7 @@ interface TextObject {
 /** Bytes of values in a step. Each step waits for a log sync, so it is larger while it delays no client. */
 const busyStepSizeBytes = 65_536;
 const idleStepSizeBytes = 262_144;
+const busyStepKeyCountMax = 256;
 /** Arrays in several fields give a small value many claims. */
 const stepTakerCountMax = 16 * stepClaimCountMax;
 /** A step ends after this many deleted keys in a row. */
@@ -235,7 +236,8 @@ export class IndexBuilder {
     takers: ClaimNote[],
   ): Promise<Build | TextObject | undefined> {
     const { version, prefix, position } = index;
-    const { replica, clock, stepKeyCount: keyCountMax } = this.#config;
+    const { replica, clock, stepKeyCount } = this.#config;
+    const keyCountMax = this.#isIdle ? stepKeyCount : Math.min(stepKeyCount, busyStepKeyCountMax);
     const stepSizeBytesMax = this.#isIdle ? idleStepSizeBytes : busyStepSizeBytes;
     const limit = endOfPrefix(prefix);
     // An index that is rebuilt, as after a restore, accepts the values that it had.

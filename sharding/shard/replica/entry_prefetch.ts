@@ -166,6 +166,8 @@ export class ReplicaPrefetch implements EntryPrefetch {
         for (const key of treeKeysOfImport(command)) yield* this.#loadKey(key, versionMax);
         break;
       case "build": {
+        // A leader's builder has just made the same reads, and would have noticed a slow disk.
+        if (replica.isLeading === true && replica.readPolicy?.isSlow !== true) break;
         const { store, catalog, newestVersion: version } = replica;
         const range = { start: command.start, end: command.end, version, task };
         const built = catalog.indexes.filter((index) => index.version === command.indexVersion);

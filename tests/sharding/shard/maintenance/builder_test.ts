@@ -11,7 +11,7 @@ import { keysIn, placedCluster } from "../../router/placed_cluster.ts";
 import { createIndexes } from "../../../support/sharding/indexed_cluster.ts";
 import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
 
-/** A builder over a shard with twenty keys, in virtual time. */
+/** A builder over a shard with twenty keys by default, in virtual time. */
 class Site {
   readonly shard = new IndexedShard();
   readonly scheduler = new Scheduler();
@@ -21,9 +21,9 @@ class Site {
   /** Runs while a step is on its way. */
   meanwhile: () => void | Promise<void> = () => {};
 
-  constructor(padding?: string) {
+  constructor(padding?: string, { keyCount = 20, stepKeyCount = 4 } = {}) {
     const { shard } = this;
-    for (let at = 10; at < 30; at++) shard.run(putJson(`c/${at}`, { a: at, padding }));
+    for (let at = 10; at < 10 + keyCount; at++) shard.run(putJson(`c/${at}`, { a: at, padding }));
     shard.run(createIndex("c/", "a"));
     const propose = async (encode: (out: ByteWriter) => void) => {
       const out = new ByteWriter();
@@ -41,7 +41,7 @@ class Site {
       claim: () => Promise.resolve(),
       clock: new MemberClock(this.scheduler, { rate: 1, jumpMicros: 0, yieldMs: () => 1 }),
       logger: { log: () => {} },
-      stepKeyCount: 4,
+      stepKeyCount,
       pauseMs: 1_000,
       met: (error) => this.met.push(error),
     });
@@ -65,6 +65,14 @@ Deno.test("A build reads more bytes in a step while there are no clients", async
   const [idle, busy] = [0, 1].map(() => new Site("x".repeat(33_000)));
   busy.meanwhile = () => void busy.reads.localCount++;
   deepEqual([await idle.run(500), await busy.run(20_000)], [6, 10]);
+  idle.shard.checkEntries();
+});
+
+Deno.test("A build takes more keys in a step while there are no clients", async () => {
+  const options = { keyCount: 1_200, stepKeyCount: 1_024 };
+  const [idle, busy] = [0, 1].map(() => new Site(undefined, options));
+  busy.meanwhile = () => void busy.reads.localCount++;
+  deepEqual([await idle.run(500), await busy.run(20_000)], [2, 5]);
   idle.shard.checkEntries();
 });
 

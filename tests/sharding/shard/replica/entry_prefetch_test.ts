@@ -230,6 +230,25 @@ Deno.test("The prefetch and the probe of a range end when their tree closes", as
   equal(cold.reads.syncCount, 0);
 });
 
+Deno.test("A leader prefetches a step of an index build only on a slow disk", async () => {
+  await using cold = await coldReplica([setAll(), index]);
+  const { replica, engine, clock, reads } = cold;
+  const [{ version: indexVersion, position }] = replica.catalog.indexes;
+  const step = { position, start: position, end: "kl", keyCountMax: 40, sizeBytesMax: 1e6 };
+  const entry = cold.seal({ command: { kind: "build", indexVersion, ...step } });
+  const hasRead: boolean[] = [];
+  for (const [isLeading, mode] of [[true, "sync"], [true, "async"], [false, "sync"]] as const) {
+    if (!isLeading) replica.lead(false);
+    engine.readPolicy.mode = mode;
+    reads.reset();
+    const prefetch = replica.prefetch(entry, clock);
+    await prefetch.whenReady();
+    prefetch.release();
+    hasRead.push(reads.syncCount + reads.asyncCount > 0);
+  }
+  deepEqual(hasRead, [false, true, true]);
+});
+
 Deno.test("A step of an index build pauses among deleted keys, which do not count", async () => {
   const dead = Array.from({ length: 600 }, (_, at) => `k0${at}`);
   const changes = [
