@@ -80,10 +80,7 @@ export function markdownReport(samples: Samples, info: RunInfo): string {
     "",
     ...beforeTable(samples),
     ...samples.sections.flatMap((section) => [section, ""]),
-    "## Figures",
-    "",
-    ...figureTable(samples),
-    "",
+    ...samples.metrics().length === 0 ? [] : ["## Figures", "", ...figureTable(samples), ""],
   ].join("\n");
 }
 

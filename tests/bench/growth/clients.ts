@@ -32,7 +32,8 @@ export interface Target {
 
 /** Ends a client process that hangs. */
 const lifetimeMsMax = 600_000;
-const commandStartups = new Map<string, Cost>();
+/** The checkouts whose CLI is in the code cache. */
+const cachedCheckouts = new Set<string>();
 
 export async function startClient(
   feature: Feature,
@@ -92,13 +93,10 @@ async function driverClient(
 }
 
 async function commandClient(feature: Feature, target: Target): Promise<MeteredClient> {
-  let startup = commandStartups.get(target.checkout);
-  if (startup === undefined) {
-    // The first command fills the code cache.
-    await runTimed("list none/", "", target);
-    startup = (await runTimed("list none/", "", target)).cost;
-    commandStartups.set(target.checkout, startup);
-  }
+  if (!cachedCheckouts.has(target.checkout)) await runTimed("list none/", "", target);
+  cachedCheckouts.add(target.checkout);
+  // Measured for each client, because the error of a shared figure would bias every repetition.
+  const { cost: startup } = await runTimed("list none/", "", target);
   return {
     async run(_scene, job) {
       const total = { cpuMs: 0, mebibytes: 0 };

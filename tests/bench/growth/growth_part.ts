@@ -16,10 +16,11 @@ import {
   type Cell,
   costRow,
   costTable,
-  medianCell,
+  lowestCell,
   passes,
-  ratioMax,
   ratioTable,
+  repeatInDoubt,
+  verdictOf,
 } from "./verdict.ts";
 
 /** Sets the exit code to 1 if a program fails or grows too much. */
@@ -31,7 +32,7 @@ export async function runGrowthPart(settings: RunSettings, samples: Samples): Pr
   );
   const options = { seed, directory, checkout: resolve(settings.sourceDirectory ?? root) };
   const selected = features.filter(({ name }) => casePattern?.test(name) ?? true);
-  const rows = new Map<Feature, Cell[]>(selected.map((feature) => [feature, []]));
+  const rows = new Map<Feature, Cell[][]>(selected.map((feature) => [feature, []]));
   const measureRow = async (feature: Feature, chosen: readonly Interface[]) => {
     const cells = await measure(feature, chosen, options);
     for (const cell of cells) {
@@ -46,28 +47,25 @@ export async function runGrowthPart(settings: RunSettings, samples: Samples): Pr
     async work([feature]) {
       const chosen = interfacesOf(feature).filter((name) => interfaceNames.includes(name));
       for (const cell of await measureRow(feature, chosen)) {
-        const repeated = [cell];
-        const isInDoubt = !passes(cell) && !("error" in cell);
-        while (isInDoubt && repeated.length < settings.repetitionCount) {
-          repeated.push(...await measureRow(feature, [cell.interface]));
-        }
-        rows.get(feature)?.push(medianCell(repeated));
+        const measureAgain = async () => (await measureRow(feature, [cell.interface]))[0];
+        rows.get(feature)?.push(await repeatInDoubt(cell, settings.repetitionCount, measureAgain));
       }
     },
   });
-  const cells = [...rows.values()].flat();
+  const programs = [...rows.values()].flat();
+  const cells = programs.map(lowestCell);
   ok(
     cells.length > 0,
     `No row matches. The rows are:\n${features.map(({ name }) => name).join("\n")}`,
   );
-  const failedCount = cells.filter((cell) => !passes(cell)).length;
-  if (failedCount > 0) Deno.exitCode = 1;
+  if (!cells.every(passes)) Deno.exitCode = 1;
   samples.sections.push(
     "## Growth",
     "Costs at the given size and at ten times that size, the highest ratio first.",
     costTable(cells),
-    `Ratios of CPU time / memory, with seed ${seed}. Of ${cells.length} programs, ${failedCount} ` +
-      `failed or exceeded ${ratioMax}x.`,
+    "Ratios of CPU time / memory.",
     ratioTable(cells),
+    "### Verdict",
+    verdictOf(programs, seed),
   );
 }

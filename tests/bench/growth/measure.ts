@@ -7,7 +7,8 @@ import { ok } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import { SeededRandom } from "../../../storage/env/random_seeded.ts";
 import { type MeteredClient, startClient } from "./clients.ts";
-import type { Feature, Prepared } from "./feature.ts";
+import { type Feature, interfacesOf, type Prepared } from "./feature.ts";
+import { times } from "./data.ts";
 import type { Interface } from "./interfaces.ts";
 import type { Http } from "./http_calls.ts";
 import { Nodes } from "./nodes.ts";
@@ -20,9 +21,17 @@ export interface MeasureOptions {
   readonly directory: string;
 }
 
+type Round = "warm-up" | "small" | "large";
+
+interface Run {
+  readonly size: number;
+  readonly round: Round;
+}
+
 /**
  * Runs every interface at the smaller size before any at the larger, so that the node holds little
- * data then. The first of three rounds only warms up the processes.
+ * data then. The node first warms up with as many runs as the feature has interfaces, however few are
+ * chosen, because a colder node would cost more at the smaller size and lower the ratio.
  */
 export async function measure(
   feature: Feature,
@@ -38,14 +47,18 @@ export async function measure(
   }));
   const isShared = feature.shares !== "nothing";
   await using shared = new Stage(feature, options);
-  for (const factor of isShared ? [1, 1, 10] : [1, 10]) {
+  const warmUpCount = isShared && chosen.length > 0
+    ? Math.ceil(interfacesOf(feature).length / chosen.length)
+    : 0;
+  for (const round of [...times(warmUpCount, (): Round => "warm-up"), "small", "large"] as const) {
     for (const cell of cells) {
+      const size = cell.size * (round === "large" ? 10 : 1);
       if (cell.error !== undefined) continue;
       await using own = isShared ? undefined : new Stage(feature, options);
       try {
-        cell.costs.push(await (own ?? shared).run(cell.interface, cell.size * factor));
+        cell.costs.push(await (own ?? shared).run(cell.interface, { size, round }));
       } catch (error) {
-        cell.error = `at size ${cell.size * factor}: ${error}`;
+        cell.error = `at size ${size}: ${error}`;
       }
     }
   }
@@ -73,7 +86,7 @@ class Stage implements AsyncDisposable {
   }
 
   /** @throws if the program fails, or its outcome is wrong. */
-  async run(chosen: Interface, size: number): Promise<Costs> {
+  async run(chosen: Interface, { size, round }: Run): Promise<Costs> {
     const { folder, etcdPort } = this.#nodes;
     const http = this.#http ??= await this.#nodes.start("main", [
       ...this.#feature.etcd ? ["--etcd-listen", `127.0.0.1:${etcdPort}`] : [],
@@ -82,7 +95,7 @@ class Stage implements AsyncDisposable {
     const target = { checkout: this.#options.checkout, url: http.url, etcdPort, folder };
     const client = this.#clients.get(chosen) ?? await startClient(this.#feature, chosen, target);
     this.#clients.set(chosen, client);
-    const [scene, prepared] = await this.#prepare(http, chosen, size);
+    const [scene, prepared] = await this.#prepare(http, chosen, { size, round });
     const job = { prefix: scene.prefix, size, ...prepared.input };
     let outcome: Awaited<ReturnType<MeteredClient["run"]>> | undefined;
     const node = await this.#nodes.measure(async () =>
@@ -101,10 +114,15 @@ class Stage implements AsyncDisposable {
     await this.#nodes[Symbol.asyncDispose]();
   }
 
-  async #prepare(http: Http, chosen: Interface, size: number): Promise<[Scene, Prepared<object>]> {
+  async #prepare(
+    http: Http,
+    chosen: Interface,
+    { size, round }: Run,
+  ): Promise<[Scene, Prepared<object>]> {
     const { name, shares } = this.#feature;
-    // These two interfaces do not see the keys of the others.
-    const id = `${size} ${chosen === "kv" || chosen === "memory" ? chosen : ""}`;
+    // The first read of new data costs more, so the warm-up must not spare it to the smaller size.
+    // Deno KV and memory() do not see the keys of the other interfaces.
+    const id = `${round} ${size} ${chosen === "kv" || chosen === "memory" ? chosen : ""}`;
     const earlier = this.#prepared.get(id);
     if (earlier) return earlier;
     const random = new SeededRandom(this.#options.seed).fork(`${name} ${size}`);

@@ -24,6 +24,9 @@ export type Cell =
 /** Ten times the work may cost this much. */
 export const ratioMax = 15;
 
+/** Above this, the noise of a single measurement could decide the verdict. */
+export const certainRatioMax = 12;
+
 /** A smaller cost counts as this, because clock ticks and garbage collection would decide its ratio. */
 export const costMin: Cost = { cpuMs: 50, mebibytes: 32 };
 
@@ -47,10 +50,63 @@ export function passes(cell: Cell): boolean {
   return ratioOf(cell) <= ratioMax;
 }
 
-/** Returns the measurement with the median ratio, or a failed one. */
-export function medianCell(cells: readonly Cell[]): Cell {
-  return cells.find((cell) => "error" in cell) ??
-    cells.toSorted((a, b) => ratioOf(a) - ratioOf(b))[cells.length >> 1];
+/**
+ * Returns the lowest of each cost at each size, or a failed measurement. Other processes can only add
+ * to a cost, and a cost that really grows is in every measurement.
+ */
+export function lowestCell(cells: readonly Cell[]): Cell {
+  const measured = cells.filter((cell) => "small" in cell);
+  const lowest = (size: "small" | "large", side: keyof Costs): Cost => ({
+    cpuMs: Math.min(...measured.map((cell) => cell[size][side].cpuMs)),
+    mebibytes: Math.min(...measured.map((cell) => cell[size][side].mebibytes)),
+  });
+  return cells.find((cell) => "error" in cell) ?? {
+    ...measured[0],
+    small: { node: lowest("small", "node"), client: lowest("small", "client") },
+    large: { node: lowest("large", "node"), client: lowest("large", "client") },
+  };
+}
+
+/**
+ * Measures a program twice more while its ratio is near the limit or above it, up to `pairCountMax`
+ * times. Returns all measurements.
+ */
+export async function repeatInDoubt(
+  first: Cell,
+  pairCountMax: number,
+  measureAgain: () => Promise<Cell>,
+): Promise<Cell[]> {
+  const cells = [first];
+  for (let pairCount = 0; pairCount < pairCountMax; pairCount++) {
+    const lowest = lowestCell(cells);
+    if ("error" in lowest || ratioOf(lowest) <= certainRatioMax) break;
+    cells.push(await measureAgain(), await measureAgain());
+  }
+  return cells;
+}
+
+/** Lists the programs that were repeated or do not pass, and ends with the verdict. Takes the measurements of each. */
+export function verdictOf(programs: readonly (readonly Cell[])[], seed: number): string {
+  const cells = programs.map(lowestCell);
+  const listed = cells.flatMap((cell, at) => {
+    if ("error" in cell) return `- ${nameOf(cell)}: **failed** ${cell.error}`;
+    if (programs[at].length === 1 && passes(cell)) return [];
+    const all = programs[at].map((one) => ratioOf(one).toFixed(1)).join(", ");
+    return `- ${nameOf(cell)}: ${ratiosOf(cell)} (single measurements: ${all})`;
+  });
+  const measured = cells.filter((cell) => !("error" in cell));
+  const summaries = measures.flatMap((measure) => {
+    const sorted = measured.toSorted((a, b) => ratioOf(b, [measure]) - ratioOf(a, [measure]));
+    if (sorted.length === 0) return [];
+    const [highest, median] = [sorted[0], sorted[sorted.length >> 1]]
+      .map((cell) => ratioOf(cell, [measure]).toFixed(1));
+    const title = measure === "cpuMs" ? "CPU time" : "Memory";
+    return `${title}: median ${median}x, highest ${highest}x in ${nameOf(sorted[0])}.`;
+  });
+  const failedCount = cells.filter((cell) => !passes(cell)).length;
+  const verdict = `**${failedCount === 0 ? "Passed" : "Failed"}** with seed ${seed}: ` +
+    `${failedCount} of ${cells.length} programs failed or exceeded ${ratioMax}x.`;
+  return [listed.join("\n"), ...summaries, verdict].filter((part) => part !== "").join("\n\n");
 }
 
 /** Returns a row for each feature, with the ratios of CPU time and memory for each interface. */
@@ -81,6 +137,10 @@ export function costRow(cell: Cell): string[] {
     )
   );
   return [cell.feature, interfaces[cell.interface], whole(cell.size), ...costs, ratiosOf(cell)];
+}
+
+function nameOf(cell: Cell): string {
+  return `${cell.feature}, ${interfaces[cell.interface]}`;
 }
 
 function ratiosOf(cell: Cell): string {

@@ -3,10 +3,12 @@ import {
   type Cell,
   type Costs,
   costTable,
-  medianCell,
+  lowestCell,
   passes,
   ratioOf,
   ratioTable,
+  repeatInDoubt,
+  verdictOf,
 } from "./verdict.ts";
 
 const place = { feature: "List (keys)", interface: "http", size: 1_000 } as const;
@@ -31,10 +33,35 @@ Deno.test("a growth cell fails above 15x in the CPU time or the memory of either
   equal(passes(failed), false);
 });
 
-Deno.test("repeated growth cells count with their median, and a failure is never outvoted", () => {
-  const cells = [1_600, 900, 1_200].map((cpuMs) => grown("node", { cpuMs }));
-  equal(ratioOf(medianCell(cells)), 12);
-  equal(medianCell([...cells, failed]), failed);
+Deno.test("repeated growth cells count with the lowest cost at each size, unless one has failed", () => {
+  const disturbedSmall: Cell = {
+    ...grown("node", { cpuMs: 2_000 }),
+    small: { ...small, node: { cpuMs: 400, mebibytes: 40 } },
+  };
+  const cells = [disturbedSmall, grown("node", { cpuMs: 3_000 })];
+  deepEqual([ratioOf(disturbedSmall), ratioOf(lowestCell(cells))], [5, 20]);
+  equal(lowestCell([...cells, failed]), failed);
+});
+
+Deno.test("a growth cell is repeated in pairs while its ratio is above 12x", async () => {
+  const outcomeOf = async (...ratios: number[]) => {
+    const [first, ...later] = ratios.map((ratio) => grown("node", { cpuMs: 100 * ratio }));
+    const cells = await repeatInDoubt(first, 2, () => Promise.resolve(later.shift() ?? failed));
+    return [cells.length, ratioOf(lowestCell(cells))];
+  };
+  deepEqual(await outcomeOf(12), [1, 12]);
+  deepEqual(await outcomeOf(22, 11, 14), [3, 11]);
+  deepEqual(await outcomeOf(90, 80, 85, 100, 95), [5, 80]);
+  deepEqual(await outcomeOf(13, 9), [3, Infinity]);
+});
+
+Deno.test("the growth verdict follows all measurements of the repeated cells", () => {
+  const cellsOf = (...costs: number[]) => costs.map((cpuMs) => grown("node", { cpuMs }));
+  const passing = [cellsOf(500), cellsOf(2_200, 1_300, 1_100)];
+  const passed = verdictOf(passing, 7);
+  match(passed, /^- List \(keys\), HTTP: 11.0 \/ 1.0 .*22.0, 13.0, 11.0\)\n\n/);
+  match(passed, /highest 11.0x.*\*\*Passed\*\* with seed 7: 0 of 2 [^\n]*$/s);
+  match(verdictOf([...passing, cellsOf(1_600), [failed]], 7), /wrong result.*Failed.* 2 of 4/s);
 });
 
 Deno.test("the growth tables mark what fails, and list the worst first", () => {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Document, each, inTurn, sum, times } from "../data.ts";
+import { chunks, type Document, each, inTurn, sum, times } from "../data.ts";
 import { type Feature, feature } from "../feature.ts";
 
 export const transactionFeatures: readonly Feature[] = [
@@ -132,7 +132,7 @@ export const transactionFeatures: readonly Feature[] = [
     prepare: ({ size }) => ({ input: { turns: times(size, (at) => at) }, expected: size }),
     async typescript(db, { prefix, turns }) {
       const key = `${prefix}hot`;
-      await each(
+      await inWaves(
         turns,
         () => db.transaction(async (tx) => void tx.set(key, (await tx.get<number>(key) ?? 0) + 1)),
       );
@@ -141,7 +141,7 @@ export const transactionFeatures: readonly Feature[] = [
     async etcd(etcd, { prefix, turns }) {
       const key = `${prefix}hot`;
       const read = async () => (await etcd.call("KV/Range", { key })).kvs[0];
-      await each(turns, async () => {
+      await inWaves(turns, async () => {
         for (let succeeded = false; !succeeded;) {
           const compare = [{ key, target: 2, modRevision: (await read())?.modRevision ?? 0n }];
           const success = [{ requestPut: { key, value: "x" } }];
@@ -152,7 +152,7 @@ export const transactionFeatures: readonly Feature[] = [
     },
     async kv(kv, { prefix, turns }) {
       const key = [prefix, "hot"];
-      await each(turns, async () => {
+      await inWaves(turns, async () => {
         for (let ok = false; !ok;) {
           const entry = await kv.get<number>(key);
           ({ ok } = await kv.atomic().check(entry).set(key, (entry.value ?? 0) + 1).commit());
@@ -162,3 +162,11 @@ export const transactionFeatures: readonly Feature[] = [
     },
   }),
 ];
+
+/**
+ * Runs 16 at a time, and waits for all of them before the next. Contention falls towards the end of a
+ * wave, so one long wave would need 18 times the attempts of a short one, instead of 10 times.
+ */
+async function inWaves(turns: readonly number[], work: () => Promise<unknown>): Promise<void> {
+  await inTurn(chunks(turns, 16), (wave) => each(wave, work));
+}
