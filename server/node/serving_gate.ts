@@ -71,6 +71,10 @@ export class NodeServingGate implements ServingGate {
     return this.#config.machine.state.standby?.demotion?.version;
   }
 
+  get finalizedAtMicros(): number | undefined {
+    return this.#config.machine.state.finalizedAtMicros;
+  }
+
   get isRestoreUnknown(): boolean {
     this.#hasLoadedRestoreState ||= hasLoadedRestoreState(this.#config);
     return !this.#hasLoadedRestoreState || lagsBehindPromotion(this.#config);

@@ -156,6 +156,10 @@ export class FrontDatabase implements WorkerDatabase {
     return this.#time.retryScope;
   }
 
+  get hasLegacyBatches(): boolean {
+    return this.#time.hasLegacyBatches !== false;
+  }
+
   get site(): Database["site"] {
     return this.#time.site;
   }
@@ -292,6 +296,13 @@ export class FrontDatabase implements WorkerDatabase {
     options: Options<"chooseNumberings">,
   ): Promise<Answer<"chooseNumberings">> {
     return this.#call(this.#first, "chooseNumberings", [numberings], options);
+  }
+
+  hasResults(
+    operations: Parameters<Database["hasResults"]>[0],
+    options: Options<"hasResults">,
+  ): Promise<Answer<"hasResults">> {
+    return this.#call(this.#first, "hasResults", [operations], options);
   }
 
   lease(request: LeaseRequest, options: Options<"lease">): Promise<Answer<"lease">> {

@@ -57,6 +57,7 @@ export type PlainMethod = keyof Pick<
   | "read"
   | "batch"
   | "chooseNumberings"
+  | "hasResults"
   | "lease"
   | "fresh"
   | "reach"
@@ -78,7 +79,13 @@ export interface PortOptions {
 /** The part of a database that a front reads without a call. */
 export type DatabaseTime = Pick<
   Database,
-  "versionNow" | "isStill" | "abandoned" | "isRestoreUnknown" | "retryScope" | "site"
+  | "versionNow"
+  | "isStill"
+  | "abandoned"
+  | "isRestoreUnknown"
+  | "retryScope"
+  | "site"
+  | "hasLegacyBatches"
 >;
 
 /** The same, with all that costs more to tell. */
@@ -120,12 +127,20 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   let wasRestoreUnknown: boolean | undefined;
   let toldScope: Database["retryScope"];
   const time = (): DatabaseTime => {
-    const { versionNow, isStill, abandoned, isRestoreUnknown, site } = database;
+    const { versionNow, isStill, abandoned, isRestoreUnknown, site, hasLegacyBatches } = database;
     awaitsPromotion = database.mayFollow === true;
     toldAbandoned = abandoned;
     wasRestoreUnknown = isRestoreUnknown;
     toldScope = database.retryScope;
-    return { versionNow, isStill, retryScope: toldScope, abandoned, isRestoreUnknown, site };
+    return {
+      versionNow,
+      isStill,
+      retryScope: toldScope,
+      abandoned,
+      isRestoreUnknown,
+      site,
+      hasLegacyBatches,
+    };
   };
   const hasNews = () =>
     database.abandoned?.before !== toldAbandoned?.before ||

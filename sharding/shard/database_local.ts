@@ -31,6 +31,7 @@ import type {
   KeyHistory,
   KeyRange,
   MeasureOptions,
+  NumberedOperation,
   Numberings,
   QueryOptions,
   QueryResult,
@@ -50,7 +51,12 @@ import type {
   WatchRequest,
   WriteOptions,
 } from "./api/database.ts";
-import { chooseNumberings } from "./writes/batch_numbering.ts";
+import {
+  chooseNumberings,
+  hasResults,
+  legacyRetryMicros,
+  type NumberingRecords,
+} from "./writes/batch_numbering.ts";
 import { recordedResult } from "./model/request_memory.ts";
 import { toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
@@ -142,6 +148,11 @@ export class LocalDatabase implements Database, ShardReader {
 
   confirmRole(options: { readonly deadlineMs: number }): Promise<ServingRole> {
     return this.#config.serving.confirmRole(options);
+  }
+
+  get hasLegacyBatches(): boolean {
+    const { mark, serving: { finalizedAtMicros = -Infinity } } = this.#config;
+    return (mark?.version ?? 20) < 20 || this.versionNow < finalizedAtMicros + legacyRetryMicros;
   }
 
   get retryScope(): Database["retryScope"] {
@@ -294,7 +305,18 @@ export class LocalDatabase implements Database, ShardReader {
     numberings: Numberings,
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<readonly (number | undefined)[]> {
-    return chooseNumberings(numberings, {
+    return chooseNumberings(numberings, this.#numberingRecords(deadlineMs));
+  }
+
+  hasResults(
+    operations: readonly NumberedOperation[],
+    { deadlineMs }: { readonly deadlineMs: number },
+  ): Promise<readonly boolean[]> {
+    return hasResults(operations, this.#numberingRecords(deadlineMs));
+  }
+
+  #numberingRecords(deadlineMs: number): NumberingRecords {
+    return {
       clock: this.#config.clock,
       version: this.#config.mark?.version ?? 0,
       recall: async (key, request) => {
@@ -302,7 +324,7 @@ export class LocalDatabase implements Database, ShardReader {
         return recordedResult(record, request, versionNowOf(this.#config.replica));
       },
       run: (command, request) => this.#writer.run(command, { request, deadlineMs }),
-    });
+    };
   }
 
   /** Returns a closed version that is as fresh as the options require. */

@@ -57,15 +57,9 @@ import { freshnessQuery } from "../../wire/parameters.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { identityOfBatch } from "./batch_identity.ts";
 import { refusalOf } from "./commands.ts";
-import {
-  type Asked,
-  type BatchPart,
-  type Given,
-  isMismatch,
-  isOperation,
-  mayBeRefused,
-  runNumbered,
-} from "./legacy_numbering.ts";
+import { type Asked, type BatchPart, type Given, isOperation } from "./batch_items.ts";
+import { isMismatch, mayBeRefused, runNumbered } from "./legacy_numbering.ts";
+import { mayShift } from "./legacy_survey.ts";
 import { findInvalidJson } from "./declared_json.ts";
 import { refusingJobEdits } from "../queues/queue_links.ts";
 import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
@@ -176,11 +170,14 @@ export const batchRoutes = [workerRoute({
     }
     const run = (part: BatchPart): Promise<readonly BatchOperationResult[]> =>
       runPart(exchange, part, { freshness, hasQueues });
-    const { asked: ran, results } = request !== undefined && given.some(mayBeRefused)
+    const mayBeRenumbered = request !== undefined &&
+      (given.some(mayBeRefused) || (database.hasLegacyBatches === true && mayShift(given)));
+    const { asked: ran, results } = mayBeRenumbered
       ? await runNumbered(exchange, {
         ...{ body, given, asked, request, run },
         read: (item) => readItem(exchange, item, "operations"),
-        plan: (other) => hasQueues ? planQueueOperations(exchange, given, other) : asked,
+        plan: (other, some = given) =>
+          hasQueues ? planQueueOperations(exchange, some, other) : asked,
       })
       : { asked, results: await run({ operations, request }) };
     exchange.hasOnlyRead ||= count > 0 && results.every(hasNoEffect);

@@ -2,11 +2,11 @@
  * The identities of the operations of a batch with an `Idempotency-Key`.
  *
  * They follow from the first key of the batch and from each operation's position. Both are taken from the body as it
- * was sent: what a node accepts changes with its settings and the caller's permissions, and a retry must not.
+ * was sent: what a node accepts changes with its settings, and a retry must not.
  *
  * @module
  */
-import { ignoring, type Steps } from "../../../storage/env/mod.ts";
+import { ignoring, invariant, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { RequestIdentity } from "../../node/mod.ts";
 import { OversizedItemError } from "../../wire/body_survey.ts";
@@ -32,18 +32,41 @@ const memberSizeBytesMax = 16 * keySizeBytesMax;
 /** Returns the identity of a batch; undefined without an `Idempotency-Key`. */
 export function* identityOfBatch(
   exchange: Exchange,
-  { form, bytes, items: [first] }: BatchBody,
+  body: BatchBody,
 ): Steps<RequestIdentity | undefined> {
   if (exchange.header("idempotency-key") === null) return undefined;
-  if (first instanceof OversizedItemError) {
-    const membersOf = form === "json" ? shortJsonMembers : shortPackedMembers;
-    first = yield* membersOf(bytes.subarray(first.start, first.end), memberSizeBytesMax);
-  }
-  const scope = ["POST", "/v1/batch", ignoring(RequestError, () => keyOf(Object(first))) ?? ""];
-  return yield* identityInSteps(exchange, () => ({ scope, content: [form], body: bytes }));
+  const scope = scopeOf(yield* namedKeyOf(body, 0));
+  return yield* identityInSteps(
+    exchange,
+    () => ({ scope, content: [body.form], body: body.bytes }),
+  );
 }
 
-/** Returns the key, or the prefix of the queue, that an operation names. @throws {RequestError} */
+/** Returns the identity that a batch would have if its first item named `key`. */
+export function* withFirstKey(
+  exchange: Exchange,
+  { request, key }: { readonly request: RequestIdentity; readonly key: string },
+): Steps<RequestIdentity> {
+  const other = yield* identityInSteps(exchange, () => ({ scope: scopeOf(key), content: [] }));
+  invariant(other !== undefined, "The batch has an idempotency key");
+  return { ...request, id: other.id };
+}
+
+/** Returns the key, or the prefix of the queue, that an item names, even a refused one. Empty if it names none. */
+export function* namedKeyOf({ form, bytes, items }: BatchBody, at: number): Steps<string> {
+  let item = items[at];
+  if (item instanceof OversizedItemError) {
+    const membersOf = form === "json" ? shortJsonMembers : shortPackedMembers;
+    item = yield* membersOf(bytes.subarray(item.start, item.end), memberSizeBytesMax);
+  }
+  return ignoring(RequestError, () => keyOf(Object(item))) ?? "";
+}
+
+function scopeOf(firstKey: string): string[] {
+  return ["POST", "/v1/batch", firstKey];
+}
+
+/** @throws {RequestError} */
 function keyOf({ op, queue, key, keyBase64 }: Readonly<Record<string, unknown>>): string {
   if (op === "enqueue") return checkKey(readName("key", queue).replace(/\/?$/, "/"));
   return key === undefined ? readName("keyBase64", keyBase64) : readName("key", key);

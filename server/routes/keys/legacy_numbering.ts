@@ -4,52 +4,40 @@
  *
  * @module
  */
-import { invariant, mapInSteps, runSteps, type Steps } from "../../../storage/env/mod.ts";
+import { mapInSteps, runSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { valueSizeBytesDefault } from "../../node/defaults.ts";
 import {
-  type BatchOperation,
   type BatchOperationResult,
+  type NumberedOperation,
   numberedOperation,
-  type RequestIdentity,
 } from "../../node/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
-import type { Enqueue } from "../queues/queue_enqueue.ts";
-import { type BatchBody, identityOfBatch } from "./batch_identity.ts";
+import { namedKeyOf, withFirstKey } from "./batch_identity.ts";
+import {
+  type Asked,
+  type Given,
+  isOperation,
+  type KeyedBatch,
+  type Numbering,
+} from "./batch_items.ts";
+import { LegacyRecords } from "./legacy_records.ts";
+import { surveyBatch } from "./legacy_survey.ts";
 import { parsedSizeOf } from "./mutations.ts";
 
-/** An item of a batch: its operation, or why this node refuses it. */
-export type Given = BatchOperation | Enqueue | RequestError;
-/** The same for all items, with the operations ready to run. */
-export type Asked = readonly (BatchOperation | RequestError)[];
-
-/** Operations of a batch that run with one identity. */
-export interface BatchPart {
-  readonly operations: readonly BatchOperation[];
-  readonly request: RequestIdentity | undefined;
-  /** As in `BatchOptions`. */
-  readonly positions?: readonly number[];
-}
-
-/** A batch with an idempotency key, and the stages of its route. */
-export interface KeyedBatch {
-  readonly body: BatchBody;
-  readonly given: readonly Given[];
-  readonly asked: Asked;
-  readonly request: RequestIdentity;
-  /** Parses and authorizes an item. */
-  read(item: unknown): Given;
-  plan(request: RequestIdentity): Promise<Asked> | Asked;
-  run(part: BatchPart): Promise<readonly BatchOperationResult[]>;
-}
-
-interface Numbering {
-  readonly asked: Asked;
-  readonly request: RequestIdentity;
-  /** The number of each item that counts, by its position. */
-  readonly numbers: ReadonlyMap<number, number>;
-}
-
+const uncertain: BatchOperationResult = {
+  kind: "failed",
+  error: new RequestError(
+    "outcome_unknown",
+    "An earlier attempt with this Idempotency-Key may have applied the operation, perhaps under another " +
+      "--value-size-max; read the key before you repeat the operation in a new request",
+  ),
+};
+const unavailable: BatchOperationResult = {
+  kind: "failed",
+  error: new RequestError("no_leader", "Cannot look up earlier attempts; retry the batch"),
+};
+const declarationCountAtOnce = 128;
 const durationNames = ["ttl", "window", "delay", "backoff"];
 const barePattern = /^\d+(?:\.\d+)?$/;
 
@@ -66,44 +54,81 @@ export async function runNumbered(
   const { clock, database } = exchange.context;
   const accepted = [...batch.given.keys()].filter((at) => isOperation(batch.given[at]));
   if (accepted.length === 0) return { asked: batch.asked, results: [] };
-  const numberings = await numberingsOf(exchange, batch);
-  const [current, ...legacy] = numberings.map(({ asked, request, numbers }) =>
-    accepted.map((at) => {
-      const [operation, index] = [asked[at], numbers.get(at)];
-      const isCounted = isOperation(operation) && index !== undefined;
-      return isCounted ? numberedOperation(operation, request, index) : undefined;
-    })
-  );
   // One unavailable shard must leave time for the operations on the others.
   const deadlineMs = (clock.monotonicMs() + exchange.deadlineMs) / 2;
-  const chosen = await database.chooseNumberings(
-    [current.filter((one) => one !== undefined), ...legacy],
-    { deadlineMs },
+  const records = new LegacyRecords(exchange, { request: batch.request, deadlineMs });
+  const numberings = await numberingsOf(exchange, batch);
+  const [byPosition, own] = numberings;
+  const { keys, verdicts, isRetry, undeclared } = await surveyBatch(exchange, {
+    batch,
+    byPosition,
+    own,
+    records,
+  });
+
+  const chosen = new Map<number, Numbering | "uncertain" | undefined>();
+  const groups = Map.groupBy(accepted, (at) => verdicts.get(at));
+  await Promise.all(
+    groups.entries().map(async ([verdict, places]) => {
+      if (verdict === "uncertain" || verdict === "position") {
+        for (const at of places) chosen.set(at, verdict === "position" ? byPosition : verdict);
+        return;
+      }
+      const candidates = verdict === undefined ? numberings : [byPosition, verdict];
+      const [current, ...legacy] = candidates.map((one) => places.map((at) => numbered(one, at)));
+      const choices = await database.chooseNumberings(
+        [current.filter((one) => one !== undefined), ...legacy],
+        { deadlineMs },
+      );
+      for (const [index, choice] of choices.entries()) {
+        chosen.set(places[index], choice === undefined ? undefined : candidates[choice]);
+      }
+    }),
   );
+  const declare = async (places: readonly number[]): Promise<void> => {
+    const [key, numbering] = [keys[places[0]], chosen.get(places[0])];
+    if (typeof numbering !== "object") return;
+    const isByPosition = places.every((at) => numbering.numbers.get(at) === at);
+    if (await records.declare(key, isByPosition ? 0 : places.length)) return;
+    for (const at of places) chosen.set(at, "uncertain");
+  };
+  for (let start = 0; start < undeclared.length; start += declarationCountAtOnce) {
+    await Promise.all(undeclared.slice(start, start + declarationCountAtOnce).map(declare));
+  }
 
   const asked = [...batch.asked];
-  const error = new RequestError("no_leader", "Cannot look up earlier attempts; retry the batch");
-  const results: BatchOperationResult[] = accepted.map(() => ({ kind: "failed", error }));
-  for (const [choice, indexes] of Map.groupBy(accepted.keys(), (index) => chosen[index])) {
-    if (choice === undefined) continue;
-    const { asked: planned, request, numbers } = numberings[choice];
-    const places = indexes.map((index) => accepted[index]);
-    const found = await batch.run({
-      operations: places.map((at) => asked[at] = planned[at]).filter(isOperation),
-      request,
-      positions: places.flatMap((at) => numbers.get(at) ?? []),
-    });
-    if (indexes[0] === 0 && found.every(isMismatch)) {
-      return { asked, results: results.fill(found[0]) };
+  const results = new Map<number, BatchOperationResult>();
+  for (const [numbering, places] of Map.groupBy(accepted, (at) => chosen.get(at))) {
+    if (typeof numbering !== "object") {
+      for (const at of places) results.set(at, numbering === "uncertain" ? uncertain : unavailable);
+      continue;
     }
-    for (const [at, index] of indexes.entries()) results[index] = found[at];
+    const found = await batch.run({
+      operations: places.map((at) => asked[at] = numbering.asked[at]).filter(isOperation),
+      request: numbering.request,
+      positions: places.flatMap((at) => numbering.numbers.get(at) ?? []),
+    });
+    if (!isRetry && places[0] === accepted[0] && found.every(isMismatch)) {
+      return { asked, results: accepted.map(() => found[0]) };
+    }
+    // A marker shows that the key has another numbering, so its other results may be those of neighbors.
+    const marked = new Set(
+      places.filter((_, index) => isMismatch(found[index])).map((at) => keys[at]),
+    );
+    for (const [index, at] of places.entries()) {
+      results.set(at, marked.has(keys[at]) ? uncertain : found[index]);
+    }
   }
-  return { asked, results };
+  return { asked, results: accepted.flatMap((at) => results.get(at) ?? []) };
 }
 
-/** Returns whether an item is accepted. */
-export function isOperation<One>(one: One | RequestError): one is One {
-  return !(one instanceof RequestError);
+function numbered(
+  { asked, request, numbers }: Numbering,
+  at: number,
+): NumberedOperation | undefined {
+  const [operation, number] = [asked[at], numbers.get(at)];
+  const isCounted = isOperation(operation) && number !== undefined;
+  return isCounted ? numberedOperation(operation, request, number) : undefined;
 }
 
 /** Returns whether an operation's identity has the record of another request. */
@@ -118,9 +143,8 @@ async function numberingsOf(exchange: Exchange, batch: KeyedBatch): Promise<Numb
   const numberingOf = async (counted: readonly number[]): Promise<Numbering> => {
     const numbers = new Map(counted.map((at, number) => [at, number]));
     if (!(counted[0] > 0)) return { asked: batch.asked, request: batch.request, numbers };
-    const items = body.items.slice(counted[0]);
-    const request = await runSteps(identityOfBatch(exchange, { ...body, items }), clock);
-    invariant(request !== undefined, "The batch has an idempotency key");
+    const key = await runSteps(namedKeyOf(body, counted[0]), clock);
+    const request = await runSteps(withFirstKey(exchange, { request: batch.request, key }), clock);
     return { asked: await batch.plan(request), request, numbers };
   };
   const counted = await runSteps(countedPositions(batch), clock);

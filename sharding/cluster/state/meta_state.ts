@@ -108,6 +108,8 @@ export interface MetaState extends RoleState {
   readonly features?: readonly string[];
   /** The cluster version (`cluster_version.ts`). Absent until this release has created or started the cluster. */
   readonly finalizedProtocol?: number;
+  /** When the cluster was raised to version 20. Absent if it has never had an earlier one. */
+  readonly finalizedAtMicros?: number;
   readonly nextSequence: number;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
@@ -497,7 +499,11 @@ function finalize(
   if (protocol > protocolVersionMax) {
     throw new UnknownFormatError(`This release is too old: ${reason}`);
   }
-  const finalized = { ...state, finalizedProtocol: protocol };
+  const finalized = {
+    ...state,
+    finalizedProtocol: protocol,
+    ...protocol === 20 && { finalizedAtMicros: atMicros },
+  };
   return done(withEvent(finalized, text("settings", "", reason), atMicros));
 }
 

@@ -52,6 +52,8 @@ export interface Database extends RoleSource {
   readonly isRestoreUnknown?: boolean;
   /** The scope in which the cluster executes writes; undefined while it accepts none. */
   readonly retryScope?: RetryScope;
+  /** True while a batch that protocol 19 has numbered may still be retried. */
+  readonly hasLegacyBatches?: boolean;
   /** Defined once the cluster has had a link, and either has protocol version 20 or data that tags its sessions. */
   readonly site?: LinkedSite;
   /**
@@ -105,6 +107,11 @@ export interface Database extends RoleSource {
     numberings: Numberings,
     options: Pick<ReadOptions, "deadlineMs">,
   ): Promise<readonly (number | undefined)[]>;
+  /** Returns for each operation whether it has a recorded result; false if its shard is unavailable. */
+  hasResults(
+    operations: readonly NumberedOperation[],
+    options: Pick<ReadOptions, "deadlineMs">,
+  ): Promise<readonly boolean[]>;
   /**
    * Holds a snapshot.
    *

@@ -19,7 +19,11 @@ import type {
   RequestIdentity,
 } from "../api/database.ts";
 import { ShardError } from "../model/errors.ts";
-import { requestOfOperation, requestTreeKey } from "../model/request_memory.ts";
+import {
+  requestMemoryMicros,
+  requestOfOperation,
+  requestTreeKey,
+} from "../model/request_memory.ts";
 
 /** Access to idempotency records. */
 export interface NumberingRecords {
@@ -36,6 +40,9 @@ interface Pair {
   readonly current: NumberedOperation;
   readonly legacy: NumberedOperation;
 }
+
+/** The time after the raise to version 20 for which batches of version 19 are retried. Nodes learn of it a little later. */
+export const legacyRetryMicros: number = requestMemoryMicros + 60_000_000;
 
 const byPosition = 0;
 /** The numbering that a node of protocol 19 with this node's settings uses. */
@@ -67,6 +74,18 @@ export async function chooseNumberings(
     for (const at of group) chosen[at] = choice;
   }));
   return chosen;
+}
+
+/** Returns for each operation whether it has a recorded result; false if its shard is unavailable. */
+export function hasResults(
+  operations: readonly NumberedOperation[],
+  source: NumberingRecords,
+): Promise<boolean[]> {
+  const records = paced(source);
+  return Promise.all(operations.map(async ({ key, request }) => {
+    const result = await records.recall(key, request).catch(ignore(ShardError));
+    return result !== undefined && !isMismatch(result);
+  }));
 }
 
 /** Starts few calls in each turn of the event loop. None waits for another, whose shard may be unavailable. */

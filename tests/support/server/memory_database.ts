@@ -194,6 +194,10 @@ export class MemoryDatabase implements Database {
     return this.#attempt(options, () => this.#remember(command, options));
   }
 
+  hasResults(): Promise<boolean[]> {
+    return Promise.reject(new Error("This database has never had protocol 19"));
+  }
+
   chooseNumberings([current]: Parameters<Database["chooseNumberings"]>[0]): Promise<number[]> {
     return Promise.resolve(current.map(() => 0));
   }

@@ -24,6 +24,7 @@ export async function withNode(
   use: (open: RealNode) => Promise<void>,
   disk: MemoryDisk = new MemoryDisk(),
   shardCount?: number,
+  peerProtocol?: number,
 ): Promise<void> {
   const clock = new SystemClock();
   const node = await Node.open({
@@ -34,6 +35,7 @@ export async function withNode(
     dataDirectory: "/data",
     executor: new InlineCompactionExecutor({ disk, clock }),
     nodeName: "node1",
+    peerProtocol,
     layout: shardCount === undefined ? {} : { shardCount },
     onFatal(error) {
       throw error;

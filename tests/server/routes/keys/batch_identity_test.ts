@@ -189,6 +189,39 @@ Deno.test(
 
 // Guarantee: REQ-2
 Deno.test(
+  "a batch of release 0.6.0 keeps its results if the upgrade changes a limit that was set",
+  withOldRelease,
+  () =>
+    withRestarts(async (start) => {
+      const raised = batchesWithRefusals();
+      const lowered = [
+        { name: "lower", operations: [add("m"), large("n", 1_500), large("o"), add("p")] },
+        { name: "lower first", operations: [large("r"), large("s", 1_500), add("t")] },
+      ];
+      const sharedKey = { name: "shared", operations: [large("u"), add("u")] };
+      const batches = [...raised, ...lowered, sharedKey];
+      const before = await sendAll(await start(small, release && sourceOf(release)), batches);
+
+      let url = await start(["--value-size-max", "1KiB", ...pinned]);
+      for (const [at, batch] of lowered.entries()) {
+        deepEqual((await send(url, batch)).at(-1), before[raised.length + at].at(-1));
+      }
+      url = await start(["--http-workers", "1"]);
+      await finalize(url);
+      const after = await checkRetries(url, { batches: raised, before });
+      deepEqual(after.flat().filter(({ status }) => status !== 200), []);
+      // Its one record could be that of either operation.
+      deepEqual((await send(url, sharedKey)).map(({ status }) => status), [504, 504]);
+      for (const batch of batches) await send(url, batch);
+      const counts = { a: 1, c: 1, e: 2, f: 1, g: 3, j: 1, l: 300, m: 1, p: 1, t: 1, u: 1, w: 1 };
+      for (const [key, count] of Object.entries(counts)) {
+        equal(await (await fetch(`${url}/v1/kv/${key}`)).json(), count, key);
+      }
+    }),
+);
+
+// Guarantee: REQ-2
+Deno.test(
   "a batch keeps its results after a pinned rollback to release 0.6.0",
   withOldRelease,
   () =>
