@@ -47,7 +47,7 @@ export async function answerCall(exchange: Exchange, call: Call): Promise<Respon
 function isHeldBack(exchange: Exchange): boolean {
   const sizeBytes = Number(exchange.header("content-length"));
   const isBetween = sizeBytes >= heldBackSizeBytesMin && sizeBytes <= heldBackSizeBytesMax;
-  // HTTP/2 has no `Host`, and another node has the whole body.
+  // HTTP/1.1 requires `Host`, and a proxy may stop an upload that is answered early. Another node has the whole body.
   return isBetween && exchange.header("host") === null && exchange.header(forwardedHeader) === null;
 }
 

@@ -8,6 +8,9 @@
  * - A byte stream, if the body is still open. Its end proves nothing.
  * - A plain stream of buffered bytes, if the body has ended. If that is empty, the request has no body.
  *
+ * The third outcome also occurs between the arrival of a reset and the next run of its stream's task. Only the abort
+ * signal shows that, and the runtime does not order it with any other event. So an empty body rests on a bounded wait.
+ *
  * @module
  */
 import { nextSocketPoll } from "../../storage/env/mod.ts";
