@@ -53,7 +53,7 @@ const planProperties = {
   estimated: described("integer", "Entries that it was expected to examine"),
   cost: described(
     "integer",
-    "Estimated cost: 1 per entry, or 3 if its value is fetched through an index",
+    "Estimated cost: 1 per entry, or 3 if its value is fetched through an index, plus that of sorting",
   ),
 };
 

@@ -4,7 +4,8 @@
  * An entry that is only walked costs 1, and one whose value is fetched 3. The entries of each path are counted in the
  * tree as it is now. That decides, unless a path has the order of the results and so ends with the page. The length
  * of such a walk depends on the place of the first matches in it. The sample shows that, also where fields go
- * together. If the path does not order ties, the group in which the page ends is counted too (`ties.ts`).
+ * together. If the path does not order ties, the group in which the page ends is counted too (`ties.ts`). A path
+ * without the order sorts up to a page of matches in every step, and each match beyond one page costs 1 more.
  *
  * Planning stays cheaper than the query. A path that surely costs little is taken at once, and a part of the sample
  * is tried before the whole.
@@ -30,6 +31,7 @@ import type { FieldCondition } from "../documents/language.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
 import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
 import { mayHaveOdd, oddSpanOf, PathCursor, startOf } from "./path_cursor.ts";
+import { stepCountMax } from "./run.ts";
 import { countOf, evenly } from "./span_counts.ts";
 import { groupOf, lacksOnlyKeyOrder, tieCountOf, tieScanLength } from "./ties.ts";
 import { compareRanks, type Rank, rankOf } from "./ranking.ts";
@@ -232,11 +234,11 @@ class Costing {
     // Other lanes may leave some of their share. So among counts beyond it, the shortest is the least likely to fail.
     const excess = (one: Estimate) =>
       wantedCount === 0 ? isOver(one) * one.examinedCount : isOver(one);
-    return all.map((one) => this.#estimate(one, Math.min(one.count, walkedCount(one))))
+    return all.map((one) => this.#estimate(one, Math.min(one.count, walkedCount(one)), matchCount))
       .sort((left, right) => excess(left) - excess(right) || left.cost - right.cost);
   }
 
-  #estimate(counted: Counted, walkedCount: number): Estimate {
+  #estimate(counted: Counted, walkedCount: number, matchCount = 0): Estimate {
     const { path, count, oddCount, keyShare, tieCount, isOrdered } = counted;
     const { index } = path;
     const extraCount = this.#tieScanLength(path, { tieCount, walkedCount }) ??
@@ -246,12 +248,17 @@ class Costing {
     const isFetching = index !== undefined && !isCovered(path, this.#request);
     const entryCost = hasGroupValues(path, this.#request) ? groupedEntryCost : 1;
     const fetchedCount = oddCount + (isFetching ? walkedCount * keyShare : 0);
+    const { wantedCount } = this.#request;
+    const isSorting = wantedCount > 0 && !isOrdered;
+    const sortedCount = Math.min(matchCount, wantedCount * Math.ceil(walkedCount / stepCountMax));
+    const discardedCount = isSorting ? Math.max(0, sortedCount - wantedCount) : 0;
     return {
       index,
-      isSorting: this.#request.wantedCount > 0 && !isOrdered,
+      isSorting,
       examinedCount: Math.round(walkedCount + oddCount + extraCount),
       cost: Math.round(
-        entryCost * walkedCount + oddCount + fetchCost * fetchedCount + tieCost * extraCount,
+        entryCost * walkedCount + oddCount + fetchCost * fetchedCount + tieCost * extraCount +
+          discardedCount,
       ),
     };
   }

@@ -54,7 +54,8 @@ interface Progress {
 
 const noTieScan: TieScan = { group: "", leftCount: 0 };
 
-const stepCountMax = 4_096;
+/** Most entries that one step examines. */
+export const stepCountMax = 4_096;
 /** Bytes that the steps of one round examine together. */
 const roundSizeBytesMax = 4_194_304;
 /** Each of several lanes is asked for so much more than its share of a page. */

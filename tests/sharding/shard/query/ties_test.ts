@@ -187,3 +187,16 @@ Deno.test("A large page scans more keys than its group has, rather than fetch al
   equal(tieScanLength(10_000, sizes), 30_000);
   equal(tieScanLength(10_000, { ...sizes, keyCount: () => 750_000 }), undefined);
 });
+
+Deno.test("Pages with a quarter of the keys do not each sort all the remaining ones", async () => {
+  const rows = rowsOf(24_000, (at) => ({ state: `s${at % 3}`, at: at * 7_919 % 24_000 }));
+  const lane = laneOf(rows, "state,at");
+  let sortedCount = 0;
+  const counting: Lane = async (step) => {
+    const result = await lane(step);
+    sortedCount += result.found.length;
+    return result;
+  };
+  await checkPages(rows, [counting], { text: "by state", limit: 6_000 });
+  ok(sortedCount < 1.75 * rows.length, `${sortedCount}`);
+});
