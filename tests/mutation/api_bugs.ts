@@ -11,6 +11,20 @@ const line = ["tests/server/routes/queues/queue_line_test.ts"];
 /** The table. */
 export const apiBugs: readonly PlantedBug[] = [
   {
+    name: "a linked site accepts another site's versionstamp as a session",
+    file: "server/wire/sessions.ts",
+    find: "version <= (site.untaggedUpTo ?? Infinity)",
+    replace: "version >= 0",
+    tests: ["tests/server/links/sessions_test.ts"],
+  },
+  {
+    name: "a site tags its sessions while a linked one rejects tags",
+    file: "server/links/session_tags.ts",
+    find: "rows.every(({ root })",
+    replace: "rows.some(({ root })",
+    tests: ["tests/server/links/sessions_test.ts"],
+  },
+  {
     name: "a list of folders leaps over the key behind a folder",
     file: "server/routes/keys/folders.ts",
     find: ": folder.end;",

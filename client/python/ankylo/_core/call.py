@@ -323,7 +323,7 @@ class Call:
     def _result_of(self, response: Response, content: bytes) -> Any:
         request, status, body = self._request, response.status, _object_in(content)
         if status >= 300:
-            # The cluster was restored to before the session, or is another site. One call reports it.
+            # One call reports that the session is from before a restore, or from another site.
             is_refused = body.get("header") == "Ankylo-Session"
             if is_refused and not (self._write and self._write.is_stranded):
                 self._connection.session = NO_SESSION
