@@ -10,6 +10,8 @@ const mebibyte = 1_048_576;
 const runtimeBytes = 128 * mebibyte;
 /** The part of the limit that each optional thread needs, with its buffers and garbage. */
 const threadBytes = 256 * mebibyte;
+/** The least that an HTTP worker takes under load. */
+const workerBytes = 48 * mebibyte;
 /** Stands in for a missing limit, so that all sizes are finite. */
 const limitBytesMax = 2 ** 50;
 
@@ -148,6 +150,11 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
     },
     threadCount: Math.max(0, Math.floor(limitBytes / threadBytes) - 2),
   };
+}
+
+/** Returns what the pools have together. HTTP workers beyond those that the plan allows for take from it. */
+export function pooledBytes({ parts, threadCount }: MemoryPlan, workerCount: number): number {
+  return parts.pools - workerBytes * Math.max(0, workerCount - threadCount);
 }
 
 /** Returns the memory that a pool has however much the others use. */

@@ -5,7 +5,7 @@
  */
 import { MemoryPool, type PoolOptions } from "../../storage/env/mod.ts";
 import type { MemoryGuard } from "../admission/memory_guard.ts";
-import { guaranteedBytes, type PoolName, poolNames } from "../config/memory_plan.ts";
+import { guaranteedBytes, pooledBytes, type PoolName, poolNames } from "../config/memory_plan.ts";
 import type { WorkerContext } from "../http/context.ts";
 
 export type MemoryPools = Readonly<Record<PoolName, MemoryPool>>;
@@ -47,6 +47,7 @@ export function memoryPools(
     queries: config.querySizeBytesInFlightMax,
     responses: config.answerSizeBytesInFlightMax,
   };
+  const workerCount = commons?.frontCount ?? 0;
   // A guarantee that was lent could be claimed a second time.
   const claimedBytes = (name: PoolName): number =>
     Math.max(
@@ -65,7 +66,7 @@ export function memoryPools(
       const assuredBytes = assuredRatio * plan.poolBytesMax[name];
       return Math.floor(Math.max(assuredBytes, pools[name].usedBytes + leftBytes));
     }
-    let freeBytes = plan.parts.pools;
+    let freeBytes = requestPools.has(name) ? pooledBytes(plan, workerCount) : plan.parts.pools;
     for (const other of poolNames) {
       if (other === name) continue;
       if (requestPools.has(name)) {

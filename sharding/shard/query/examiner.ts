@@ -233,6 +233,7 @@ export class Examiner {
       return false;
     }
     const path = this.#path;
+    const startBytes = this.#sizeBytes;
     let match: boolean | Steps<boolean>;
     if (path.index === undefined) {
       const key = userKeyOf(entry.key);
@@ -240,6 +241,9 @@ export class Examiner {
     } else match = this.#follow(entry, path.index);
     this.#lastKey = entry.key;
     this.#sizeBytes += entry.key.length + entry.valueEnd - entry.valueStart;
+    // The first step has no reservation, so it leaves further large values to the next.
+    this.#isFull ||= this.#step.course === undefined && this.#sizeBytes >= unreservedSizeBytesMax &&
+      this.#sizeBytes - startBytes > smallSizeBytesMax;
     if (typeof match !== "boolean") return this.#endVisitAfter(entry, match);
     this.#endVisit(entry.key, match);
     if (this.#examinedCount < this.#drainAtCount) return true;
@@ -311,10 +315,7 @@ export class Examiner {
   }
 
   *#endVisitAfter(entry: WalkedEntry, match: Steps<boolean>): Steps {
-    const sizeBytes = this.#sizeBytes;
     this.#endVisit(entry.key, yield* match);
-    // The first step has no reservation, so it leaves further large values to the next.
-    if (this.#step.course === undefined && sizeBytes >= unreservedSizeBytesMax) this.#isFull = true;
   }
 
   #endVisit(entryKey: string, isMatch: boolean): true {
@@ -610,7 +611,9 @@ export class Examiner {
   /** Returns the bytes of a match. A view keeps its whole block in memory, so most are copied. */
   #keep(source: Uint8Array, start: number, end: number): Uint8Array {
     const bytes = source.subarray(start, end);
-    if (source.length <= this.#viewedSizeBytesMax) return bytes;
+    const isWhole = bytes.length > smallSizeBytesMax &&
+      bytes.length > 0.9 * source.buffer.byteLength;
+    if (isWhole || source.length <= this.#viewedSizeBytesMax) return bytes;
     // To allocate takes longer than to find the value. But in a walk that sorts, a few matches would keep many slabs.
     if (!isInOrder(this.#path) || bytes.length > slabSizeBytes / 8) return new Uint8Array(bytes);
     if (this.#slabEnd + bytes.length > this.#slab.length) {
