@@ -77,6 +77,7 @@ import {
 import {
   type Bounds,
   bytesInTable,
+  type MeasuredRange,
   passedCountMax,
   type RangeSize,
   rangeSize,
@@ -517,7 +518,10 @@ export class Engine {
     if (range.start[0] !== indexSpace) this.#checkRange(range.version, range);
     const drops = dropsInside(this.#memtables.drops, range)
       .filter(({ version }) => version <= range.version);
-    const { inner, [Symbol.dispose]: release } = openCursor(this.#tree, range, { drops });
+    const { inner, [Symbol.dispose]: release } = openCursor(this.#tree, range, {
+      drops,
+      takesOutlines: true,
+    });
     try {
       return new VisibleCursor(inner, {
         // A list opens a cursor in every shard, and spreading `range` would cost more than the seek.
@@ -526,6 +530,7 @@ export class Engine {
         reverse: range.reverse,
         pauseAfterCount: range.pauseAfterCount,
         task: range.task,
+        defersLargeValues: range.defersLargeValues,
         // Later writes must not show.
         version: Math.min(range.version, this.#memtables.newestVersion),
         expiryFlag: this.#tree.options.table.expiryFlag,
@@ -548,12 +553,13 @@ export class Engine {
    *
    * @throws {StorageError} `corruption`, `io`, `closed`.
    */
-  sizeOf({ start, end }: Bounds): RangeSize {
+  sizeOf({ start, end, isRough }: MeasuredRange): RangeSize {
     const { all: memtables, drops, newestVersion, largestHorizon } = this.#memtables;
-    const range = { start, end };
+    const range = { start, end, isRough };
     const version = Math.max(newestVersion, largestHorizon);
+    this.#lifecycle.check();
     return rangeSize(range, {
-      live: this.cursor({ start, end, version, pauseAfterCount: passedCountMax }),
+      live: () => this.cursor({ start, end, version, pauseAfterCount: passedCountMax }),
       memtables,
       runs: () =>
         runsInside(this.#files.readable, range)

@@ -133,7 +133,7 @@ export async function openStores(
   });
   opened.defer(() => log.close());
   const memory = new MemoryBudget(options.memoryBudgetBytes);
-  const readPolicy = new ReadPolicy(clock);
+  const readPolicy = new ReadPolicy(clock, { prefetchBytesMax: options.memoryBudgetBytes });
   const blockCache = new BlockCache(options.blockCacheBytes, options.metadataCacheBytes);
   const tree = treeOptions(options.tree);
   const open = new Set<ShardTree>();

@@ -178,8 +178,6 @@ interface Source {
   readonly shard: number;
   /** The large blocks that it is counted for. */
   heldBytes: number;
-  /** Set while it has released them, and is paused on its key. */
-  isUnloaded: boolean;
 }
 
 /** The large blocks that all merged cursors of a store keep for the shards that wait for their turn. */
@@ -229,10 +227,12 @@ class MergedCursor implements StoreCursor {
     this.#held = held;
     const byKey = range.reverse === true ? descends : ascends;
     this.#precedes = range.isUnordered === true ? byShard : byKey;
+    // A page takes few of the shards' first values.
+    const deferring = { ...range, defersLargeValues: true };
     try {
       for (const store of stores) {
         const shard = this.#sources.length;
-        this.#sources.push({ cursor: store.cursor(range), shard, heldBytes: 0, isUnloaded: false });
+        this.#sources.push({ cursor: store.cursor(deferring), shard, heldBytes: 0 });
         this.#limitBlocks(this.#sources[shard]);
       }
     } catch (error) {
@@ -251,7 +251,7 @@ class MergedCursor implements StoreCursor {
     const first = this.#heap?.first;
     if (first?.cursor.isPaused) first.cursor.resume();
     for (const source of first === undefined ? this.#sources : []) {
-      if (!source.cursor.isPaused || source.isUnloaded) continue;
+      if (!source.cursor.isPaused || source.cursor.isUnloaded) continue;
       source.cursor.resume();
       this.#limitBlocks(source);
     }
@@ -274,7 +274,7 @@ class MergedCursor implements StoreCursor {
     if (this.#heap === undefined) {
       const sources: Source[] = [];
       for (const source of this.#sources) {
-        if (source.cursor.isValid || source.isUnloaded) sources.push(source);
+        if (source.cursor.isValid || source.cursor.isUnloaded) sources.push(source);
         else if (source.cursor.isPaused) return false;
       }
       this.#heap = new Heap(sources, this.#precedes);
@@ -282,16 +282,15 @@ class MergedCursor implements StoreCursor {
       const moved = this.#heap.first;
       if (moved === undefined) return true;
       const { cursor } = moved;
-      if (cursor.isPaused) return false;
-      if (cursor.isValid) this.#heap.firstChanged();
+      if (cursor.isPaused && !cursor.isUnloaded) return false;
+      if (cursor.isValid || cursor.isUnloaded) this.#heap.firstChanged();
       else this.#heap.removeFirst();
       // A large block must not be read again for each small value in it.
       const isLarge = !cursor.isValid || cursor.valueEnd - cursor.valueStart > largeValueBytes;
       if (isLarge && moved !== this.#heap.first) this.#limitBlocks(moved);
     }
     const { first } = this.#heap;
-    if (first?.isUnloaded !== true) return true;
-    first.isUnloaded = false;
+    if (first?.cursor.isUnloaded !== true) return true;
     first.cursor.resume();
     return !first.cursor.isPaused;
   }
@@ -307,7 +306,6 @@ class MergedCursor implements StoreCursor {
       this.#held.sizeBytes += source.heldBytes = loadedBytes;
       return;
     }
-    source.isUnloaded = cursor.isValid;
     cursor.unload?.();
   }
 

@@ -43,6 +43,9 @@ const keyShareMax = 1 / 4;
 /** A full cache adds one block to a key cache for so many hits, on average: each round of the hand undoes that work. */
 const hitsPerKeyedBlock = 256;
 
+/** The capacity for outlines, in addition. */
+const outlineShare = 1 / 16;
+
 interface CachedBlock {
   readonly block: Block;
   readonly chargeBytes: number;
@@ -73,6 +76,7 @@ export class BlockCache {
   readonly metadata: MetadataCache;
   /** Pairs of a block id and the miss count at its last miss, modulo 2^32. A collision forgets the older miss. */
   readonly #misses: Uint32Array;
+  #outlines: BlockCache | undefined;
   #nextId = 0;
   readonly #ring: (CachedBlock | undefined)[] = [];
   /** The empty places of the ring. */
@@ -97,6 +101,11 @@ export class BlockCache {
     const missCount = Math.min(Math.ceil(capacityBytes / bytesPerMiss), missCountMax);
     this.#misses = new Uint32Array(2 * Math.max(missCount, missCountMin));
     this.#isFull = capacityBytes === 0;
+  }
+
+  /** The outlines of large blocks (`block_outline.ts`). Those blocks would evict them from this cache. */
+  get outlines(): BlockCache {
+    return this.#outlines ??= new BlockCache(Math.floor(this.capacityBytes * outlineShare));
   }
 
   /** The memory of all cached blocks and keys. */

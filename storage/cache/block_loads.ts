@@ -10,7 +10,7 @@ import type { DiskFile } from "../env/mod.ts";
 import { recycleBuffer, takeBuffer } from "./block_buffers.ts";
 import type { Block } from "../sstable/block_reader.ts";
 import type { TableIndex } from "../sstable/table_index.ts";
-import type { BlockHandle } from "../sstable/physical_block.ts";
+import { type BlockHandle, largeBlockBytes } from "../sstable/physical_block.ts";
 import type { ReadPolicy } from "./read_policy.ts";
 
 /** The block number under which the filter and index of a table are loaded. */
@@ -24,6 +24,8 @@ export interface PinnableTable {
   readonly loads: BlockLoads;
   handleOf(block: number): BlockHandle;
   isPinned(block: number): boolean;
+  /** Returns true if the policy lets the block be read synchronously now. */
+  mayBlockFor(block: number): boolean;
   /** Returns true if loading the block would gain nothing. */
   isResident(block: number): boolean;
 }
@@ -46,12 +48,14 @@ export interface PinnedBlock {
 /** The pinned blocks of one table. */
 export class BlockLoads {
   readonly #file: DiskFile;
+  readonly #policy: ReadPolicy | undefined;
   readonly #pinned = new Map<number, PinnedBlock>();
   #pendingCount = 0;
   #drained: PromiseWithResolvers<void> | undefined;
 
-  constructor(file: DiskFile) {
+  constructor(file: DiskFile, policy?: ReadPolicy) {
     this.#file = file;
+    this.#policy = policy;
   }
 
   get hasPins(): boolean {
@@ -84,11 +88,13 @@ export class BlockLoads {
     const last = pins[pins.length - 1].handle;
     const sizeBytes = last.offset + last.sizeBytes - offset;
     const buffer = pins.length === 1 && first !== metadataBlock ? takeBuffer(sizeBytes) : undefined;
-    const bytes = buffer?.subarray(0, sizeBytes) ?? new Uint8Array(sizeBytes);
+    let bytes: Uint8Array | undefined;
+    const read = (): Promise<number> =>
+      this.#file.read(bytes = buffer?.subarray(0, sizeBytes) ?? new Uint8Array(sizeBytes), offset);
     const finish = (readBytes: number) => {
       for (const pin of pins) {
         pin.loading = undefined;
-        if (readBytes < bytes.length) continue;
+        if (bytes === undefined || readBytes < sizeBytes) continue;
         pin.buffer = buffer;
         const start = pin.handle.offset - offset;
         // A view in the block cache would keep its neighbors alive.
@@ -97,7 +103,13 @@ export class BlockLoads {
       if (--this.#pendingCount === 0) this.#drained?.resolve();
     };
     this.#pendingCount++;
-    const loading = this.#file.read(bytes, offset).then(finish, () => finish(0));
+    const isLarge = first !== metadataBlock &&
+      pins.some(({ handle }) => handle.sizeBytes > largeBlockBytes);
+    // All requests for a large block may have ended before its turn.
+    const readIfPinned = (): Promise<number> =>
+      pins.some((pin) => this.#pinned.get(pin.block) === pin) ? read() : Promise.resolve(0);
+    const reading = isLarge ? this.#policy?.loadLarge(sizeBytes, readIfPinned) : undefined;
+    const loading = (reading ?? read()).then(finish, () => finish(0));
     for (const pin of pins) pin.loading = loading;
     return pins;
   }

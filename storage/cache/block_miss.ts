@@ -57,7 +57,7 @@ export function misses(table: PinnableTable, block: number): boolean {
   if (handler === undefined) return false;
   if (handler.holdsShared && table.isPinned(block)) handler.add(table, block);
   if (table.isResident(block)) return false;
-  if (!table.isPinned(block) && table.policy?.mayBlock() !== false) return false;
+  if (!table.isPinned(block) && table.mayBlockFor(block)) return false;
   handler.add(table, block);
   return isAborted = true;
 }

@@ -7,7 +7,7 @@
 /** Runs tasks in the order of their arrival. */
 export class Semaphore {
   #freeCount: number;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting: { readonly count: number; start(): void }[] = [];
 
   constructor(countMax: number) {
     this.#freeCount = countMax;
@@ -17,16 +17,18 @@ export class Semaphore {
     return this.#waiting.length > 0;
   }
 
-  /** Starts a task synchronously if a slot is free. */
-  async run<Result>(task: () => Promise<Result>): Promise<Result> {
-    if (this.#freeCount > 0) this.#freeCount--;
-    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+  /** Starts a task synchronously if a slot is free. @param count The slots that it takes, even if fewer are free. */
+  async run<Result>(task: () => Promise<Result>, count = 1): Promise<Result> {
+    if (this.#freeCount > 0) this.#freeCount -= count;
+    else await new Promise<void>((start) => this.#waiting.push({ count, start }));
     try {
       return await task();
     } finally {
-      const next = this.#waiting.shift();
-      if (next === undefined) this.#freeCount++;
-      else next();
+      this.#freeCount += count;
+      for (let next; this.#freeCount > 0 && (next = this.#waiting.shift()) !== undefined;) {
+        this.#freeCount -= next.count;
+        next.start();
+      }
     }
   }
 }

@@ -98,11 +98,13 @@ export function runsInside({ levels }: TableSet, { start, end }: TreeRange, afte
 export function openCursor(
   { files, memtables }: Pick<Tree, "files" | "memtables">,
   range: TreeRange,
-  { after = 0, drops = [], isFullScan = false }: {
+  { after = 0, drops = [], isFullScan = false, takesOutlines = false }: {
     readonly after?: number;
     readonly drops?: readonly Drop[];
     /** Uses large reads, and does not fill the block cache. */
     readonly isFullScan?: boolean;
+    /** Large values may be shortened. Only for a `VisibleCursor`, which completes them. */
+    readonly takesOutlines?: boolean;
   } = {},
 ): Disposable & { inner: Cursor } {
   const set = files.readable.hold();
@@ -112,13 +114,20 @@ export function openCursor(
       const buffer = isFullScan
         ? new ReadAheadBuffer(fullScanReadBytes, { isReused: false })
         : undefined;
-      sources.push(new SstableCursor(tables, { end: range.end, buffer, fillCache: !isFullScan }));
+      sources.push(
+        new SstableCursor(tables, {
+          end: range.end,
+          buffer,
+          fillCache: !isFullScan,
+          takesOutlines,
+        }),
+      );
       continue;
     }
     const shown = tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax));
     if (shown.length === 0) continue;
     const partOf = (key: string) => shown[findTable(shown, key)].meta;
-    const cursor = new SstableCursor(shown, { end: range.end });
+    const cursor = new SstableCursor(shown, { end: range.end, takesOutlines });
     sources.push(new LeapingCursor(cursor, { drops, range, partOf }));
   }
   const inner = sources.length === 1 ? sources[0] : new MergeCursor(sources);

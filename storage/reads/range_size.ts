@@ -4,6 +4,8 @@
  * A small range is counted exactly. Of a larger one, each run of tables has the blocks at both ends read, and two
  * between them, which stand for the others. Memtables are probed likewise. A tombstone takes back one entry.
  *
+ * A rough size reads no large block, and takes each for one value.
+ *
  * Limits of the estimate: a key with values in several runs counts in each, and values count until VACUUM takes
  * them if they have expired, or are dropped and share a table with others.
  *
@@ -32,6 +34,12 @@ export interface Bounds {
   readonly end: string;
 }
 
+/** A range to measure. */
+export interface MeasuredRange extends Bounds {
+  /** Set by callers that need only an estimate, and must not read many large values for it. */
+  readonly isRough?: boolean;
+}
+
 /** The part of a block in a range, and the bytes of the whole block. */
 type BlockSize = RangeSize & { readonly storedBytes: number };
 
@@ -50,31 +58,46 @@ const offsetCountMax = 1_024;
 /**
  * Returns the size of a range.
  *
- * @param parts.live A new cursor over the range. It is closed here.
+ * @param parts.live Returns a new cursor over the range. It is closed here.
  * @param parts.runs Returns the runs of tables that reach into the range.
  * @throws {StorageError} `corruption`, `io`.
  */
-export function rangeSize(range: Bounds, parts: {
-  readonly live: VisibleCursor;
+export function rangeSize(range: MeasuredRange, parts: {
+  live(): VisibleCursor;
   readonly memtables: readonly Memtable[];
   runs(): readonly (readonly SstableReader[])[];
 }): RangeSize {
-  const { live, memtables, runs } = parts;
+  const { memtables, runs } = parts;
   const first = { count: 0, sizeBytes: 0 };
-  try {
-    for (; live.isValid && first.count < exactCountMax; live.next()) {
-      first.count++;
-      first.sizeBytes += live.key.length + live.valueEnd - live.valueStart;
+  const isCounted = range.isRough !== true ||
+    !runs().some((tables) => tables.some((table) => beginsWithLargeBlocks(table, range)));
+  if (isCounted) {
+    const live = parts.live();
+    try {
+      for (; live.isValid && first.count < exactCountMax; live.next()) {
+        first.count++;
+        first.sizeBytes += live.key.length + live.valueEnd - live.valueStart;
+      }
+      if (!live.isValid && !live.isPaused) return first;
+    } finally {
+      live.close();
     }
-    if (!live.isValid && !live.isPaused) return first;
-  } finally {
-    live.close();
   }
   const { count, sizeBytes } = sumOfSizes([
     ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end)),
     ...mapReads(runs(), (tables) => sizeInRun(tables, range)),
   ]);
   return { count: Math.max(first.count, Math.round(count)), sizeBytes: Math.round(sizeBytes) };
+}
+
+/** Tells whether the exact count of a range could read a large block. */
+function beginsWithLargeBlocks(table: SstableReader, range: Bounds): boolean {
+  if (!table.index.hasLargeBlocks) return false;
+  const { first, count } = table.index.blocksIn(range);
+  for (let block = first; block < first + Math.min(count, exactCountMax); block++) {
+    if (table.isLarge(block)) return true;
+  }
+  return false;
 }
 
 /**
@@ -114,7 +137,7 @@ export function sumOfSizes(sizes: readonly RangeSize[]): RangeSize {
   return sum;
 }
 
-function sizeInRun(tables: readonly SstableReader[], range: Bounds): RangeSize {
+function sizeInRun(tables: readonly SstableReader[], range: MeasuredRange): RangeSize {
   let blockCount = 0;
   let storedBytes = 0;
   const pieces = tables.map((table) => {
@@ -123,11 +146,16 @@ function sizeInRun(tables: readonly SstableReader[], range: Bounds): RangeSize {
     blockCount += count;
     return { table, endBlock: first + count, endPlace: blockCount };
   });
-  const read = (place: number) => {
+  const read = (place: number): BlockSize => {
     const { table, endBlock, endPlace } = pieces.find((piece) => place < piece.endPlace) ??
       pieces[0];
+    const block = endBlock + place - endPlace;
+    if (range.isRough === true && table.isLarge(block)) {
+      const { sizeBytes } = table.handleOf(block);
+      return { count: 1, sizeBytes, storedBytes: sizeBytes };
+    }
     const isInner = place > 0 && place < blockCount - 1;
-    return sizeInBlock(table, endBlock + place - endPlace, isInner ? undefined : range);
+    return sizeInBlock(table, block, isInner ? undefined : range);
   };
   if (blockCount <= 2 + probedBlockCount) {
     return sumOfSizes(mapReads([...Array(blockCount).keys()], read));

@@ -8,11 +8,9 @@
  */
 import { partitionPoint } from "../env/mod.ts";
 import { BlockCursor } from "../sstable/block_reader.ts";
+import { largeBlockBytes } from "../sstable/physical_block.ts";
 import type { ReadAheadBuffer } from "../cache/read_ahead_buffer.ts";
 import type { SstableReader } from "./sstable_reader.ts";
-
-/** Only a large value makes a block exceed this size. */
-const largeBlockBytes = 65_536;
 
 /** Blocks of some tables, by table number. */
 export type LeftOutBlocks = ReadonlyMap<number, ReadonlySet<number>>;
@@ -23,6 +21,7 @@ export class SstableCursor extends BlockCursor {
   readonly #fillCache: boolean;
   readonly #leftOut: LeftOutBlocks | undefined;
   readonly #end: string | undefined;
+  readonly #takesOutlines: boolean;
   readonly #buffer: ReadAheadBuffer | undefined;
   /** The table and the block of the current entry. */
   #slot = -1;
@@ -33,6 +32,7 @@ export class SstableCursor extends BlockCursor {
    * @param options `fillCache` keeps the blocks in the cache; true by default. On the way forward, blocks of
    * `leftOut` are passed over unread, and those with keys from `end` on need not be read. Uncached blocks
    * reuse `buffer`: a value is then valid only until the cursor moves, and the cursor is unusable after an error.
+   * With `takesOutlines`, a large value may be shortened (`block_outline.ts`).
    */
   constructor(
     tables: readonly SstableReader[],
@@ -41,6 +41,7 @@ export class SstableCursor extends BlockCursor {
       leftOut?: LeftOutBlocks;
       end?: string;
       buffer?: ReadAheadBuffer;
+      takesOutlines?: boolean;
     } = {},
   ) {
     super();
@@ -49,6 +50,7 @@ export class SstableCursor extends BlockCursor {
     this.#leftOut = options.leftOut;
     this.#end = options.end;
     this.#buffer = options.buffer;
+    this.#takesOutlines = options.takesOutlines ?? false;
   }
 
   get loadedBytes(): number {
@@ -122,7 +124,11 @@ export class SstableCursor extends BlockCursor {
     while (leftOut?.has(block)) block++;
     if (block === table.blockCount) return this.#useBlock(slot + 1, 0);
     if (slot !== this.#slot || block !== this.#blockIndex) {
-      this.setBlock(table.loadBlock(block, this.#fillCache, this.#buffer));
+      this.setBlock(
+        this.#takesOutlines
+          ? table.loadOrOutline(block, this.#fillCache, this.#buffer)
+          : table.loadBlock(block, this.#fillCache, this.#buffer),
+      );
       this.#slot = slot;
       this.#blockIndex = block;
     }

@@ -32,6 +32,7 @@ import { BlockLoads, metadataBlock } from "../cache/block_loads.ts";
 import { BlockPins } from "../cache/block_pins.ts";
 import { currentBlockTally } from "../model/block_tally.ts";
 import { Block, BlockCursor } from "../sstable/block_reader.ts";
+import { outlineOf } from "../sstable/block_outline.ts";
 import { BloomFilter, hashOfKey } from "../sstable/bloom_filter.ts";
 import { ChunkedFile, type TableSource } from "../cache/chunked_file.ts";
 import type { KeyCache } from "../cache/key_cache.ts";
@@ -40,6 +41,7 @@ import {
   type BlockHandle,
   checkStored,
   corruptionAt,
+  largeBlockBytes,
   payloadOf,
   readBlock,
   readBytes,
@@ -114,6 +116,7 @@ export class SstableReader {
   #hasParts = true;
   #hasReloadFailed = false;
   #loads: BlockLoads | undefined;
+  #outlines: CachedTable | undefined;
 
   private constructor(
     file: DiskFile,
@@ -218,7 +221,12 @@ export class SstableReader {
     cursor.seekIn(loaded, key, version);
     if (!cursor.isValid || cursor.key !== key) return undefined;
     const { kind, source, valueStart, valueEnd } = cursor;
-    if (!isPassing) return { version: cursor.version, kind, source, valueStart, valueEnd };
+    // A value that fills its block, which has memory of its own, needs no copy.
+    const isWhole = loaded.bytes.length > passingBlock.length &&
+      2 * (valueEnd - valueStart) > loaded.bytes.length;
+    if (!isPassing || isWhole) {
+      return { version: cursor.version, kind, source, valueStart, valueEnd };
+    }
     const copyStart = copyValue(source, valueStart, valueEnd);
     return {
       version: cursor.version,
@@ -263,14 +271,46 @@ export class SstableReader {
     return loaded;
   }
 
+  /** As `loadBlock`, but returns the outline of a large block if that is cached. */
+  loadOrOutline(block: number, fillCache: boolean, buffer?: ReadAheadBuffer): Block {
+    if (!this.isLarge(block)) return this.loadBlock(block, fillCache, buffer);
+    const { outlines } = this.#cache;
+    const slots = this.#outlines ??= outlines.register(this.blockCount);
+    const cached = outlines.get(slots, block);
+    if (cached !== undefined) return cached;
+    const loaded = this.loadBlock(block, fillCache, buffer);
+    const outline = this.#noting(block, () => outlineOf(loaded, this.#loaderOf(block)));
+    if (outline !== undefined) outlines.set(slots, block, outline);
+    return loaded;
+  }
+
+  /** A closure of `loadOrOutline` would keep the large block alive. */
+  #loaderOf(block: number): () => Block {
+    return () => this.loadBlock(block, true);
+  }
+
   /** The asynchronous reads of this table, for `BlockPins`. */
   get loads(): BlockLoads {
-    return this.#loads ??= new BlockLoads(this.#file);
+    return this.#loads ??= new BlockLoads(this.#file, this.policy);
   }
 
   /** Returns true if a request has pinned a block, whether or not its load has ended. */
   isPinned(block: number): boolean {
     return this.#loads?.get(block) !== undefined;
+  }
+
+  /** Returns true if a data block holds a large value. @throws {StorageError} As `index`. */
+  isLarge(block: number): boolean {
+    if (block === metadataBlock) return false;
+    const { index } = this;
+    return index.hasLargeBlocks && index.handleOf(block).sizeBytes > largeBlockBytes;
+  }
+
+  /** Returns true if the policy lets a block be read synchronously now. */
+  mayBlockFor(block: number): boolean {
+    const { policy } = this;
+    if (policy === undefined) return true;
+    return this.isLarge(block) ? policy.mayBlockForLarge() : policy.mayBlock();
   }
 
   /** Returns true if loading a block would gain nothing: it is in memory, or its load has failed. */
@@ -287,9 +327,11 @@ export class SstableReader {
     try {
       using pins = new BlockPins();
       const handle = (await this.#loadIndex(pins)).handleOf(block);
-      if (this.policy?.mayBlock() !== false) return this.#readDataBlock(handle);
+      const isLarge = handle.sizeBytes > largeBlockBytes;
+      if (!isLarge && this.policy?.mayBlock() !== false) return this.#readDataBlock(handle);
       const file = this.#chunkedFile();
-      await file.load(handle.offset, handle.offset + handle.sizeBytes);
+      const load = () => file.load(handle.offset, handle.offset + handle.sizeBytes);
+      await (isLarge && this.policy?.loadLarge(handle.sizeBytes, load) || load());
       return this.#blockFrom(file, handle);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
@@ -477,6 +519,7 @@ export class SstableReader {
   /** Closes the file and drops its cached blocks. Asynchronous reads must be drained first. */
   close(): void {
     this.#cache.drop(this.#cached);
+    if (this.#outlines !== undefined) this.#cache.outlines.drop(this.#outlines);
     this.#cache.metadata.drop(this.#entry);
     this.#file.close();
   }
@@ -585,6 +628,7 @@ export class SstableReader {
   }
 
   #readDataBlock(handle: BlockHandle, passing?: Uint8Array | ReadAheadBuffer): Block {
+    if (handle.sizeBytes > largeBlockBytes) this.policy?.noteLargeRead();
     const startMs = this.policy?.clock.monotonicMs() ?? 0;
     const stored = passing instanceof ReadAheadBuffer
       ? passing.read(this.#file, handle, this.dataEnd)

@@ -14,6 +14,8 @@
  * With `task`, the cursor also pauses for a block on a slow disk. That leaves the inner cursor in an
  * undefined state, so `resume` seeks it to the first key that is not decided yet.
  *
+ * The inner cursor may show a large value shortened. It is read only if the cursor stops on it.
+ *
  * @module
  */
 import type { Drop } from "../model/catalog.ts";
@@ -25,6 +27,7 @@ import { hiddenThrough } from "../mvcc/drops.ts";
 import { expiryOf } from "../mvcc/expiry.ts";
 import type { TreeRange } from "../mvcc/retention.ts";
 import { blockMiss } from "../cache/block_miss.ts";
+import { isOutline, isShortened, wholeValueOf } from "../sstable/block_outline.ts";
 import type { ReadTask } from "./read_task.ts";
 
 const noBytes = new Uint8Array(0);
@@ -45,6 +48,8 @@ export interface VisibleRange extends TreeRange {
   readonly pauseAfterCount?: number;
   /** Makes the cursor pause instead of blocking on a slow disk. */
   readonly task?: ReadTask;
+  /** Makes the cursor stop as after `unload` where it has found a key without reading its large value. */
+  readonly defersLargeValues?: boolean;
 }
 
 /** Options of a {@linkcode VisibleCursor}. */
@@ -67,6 +72,8 @@ export class VisibleCursor {
   isValid = false;
   /** True while the cursor pauses on the way to the next value. `isValid` is false then. */
   isPaused = false;
+  /** True during a pause on a known key, whose value `resume` reads. */
+  isUnloaded = false;
   key = "";
   version = 0;
   /** The buffer with the value, from `valueStart` to `valueEnd`. Its bytes never change. */
@@ -94,6 +101,9 @@ export class VisibleCursor {
   /** The reached key at the last miss. */
   #missedKey: string | undefined;
   #needsSeek = true;
+  readonly #defersLargeValues: boolean;
+  /** Set from `unload` until the cursor is on that value again. */
+  #isValueWanted = false;
 
   /** @param inner All entries. Used by this cursor only. */
   constructor(inner: Cursor, options: VisibleOptions) {
@@ -115,6 +125,7 @@ export class VisibleCursor {
       isReverse: this.#isReverse,
       writtenKeys: options.skipping.writtenKeys,
     });
+    this.#defersLargeValues = options.defersLargeValues ?? false;
     this.#task = options.task;
     this.#readAhead = options.task && new ReadAhead(options, options.task);
     this.#reachedKey = this.#isReverse ? options.end : options.start;
@@ -126,7 +137,12 @@ export class VisibleCursor {
   next(): void {
     const readAhead = this.#readAhead;
     if (readAhead === undefined) return VisibleCursor.#move(this);
-    if (readAhead.attempt(VisibleCursor.#move, this) !== blockMiss) return;
+    if (readAhead.attempt(VisibleCursor.#move, this) !== blockMiss) {
+      if (!this.isValid && !this.isPaused) readAhead.release();
+      return;
+    }
+    // Their outlines let the next attempt pass them. Many cursors may be waiting.
+    if (this.#defersLargeValues && this.loadedBytes > 0) this.#releaseBlocks();
     const hasAdvanced = this.#reachedKey !== this.#missedKey;
     this.#missedKey = this.#reachedKey;
     this.#task?.waitFor(readAhead.load(hasAdvanced ? this.#reachedKey : undefined));
@@ -137,13 +153,14 @@ export class VisibleCursor {
   /** As `Cursor.drain`, over visible values. Only if `isValid`. */
   drain(sink: ValueSink): void {
     if (this.#isReverse || this.#drops.length > 0 || this.#end === undefined) return;
+    if (isOutline(this.#inner.source)) return;
     this.#inner.drain?.(sink, this.#end, this.#readVersion);
     this.#show();
   }
 
   /** Continues after a pause. Only if `isPaused`. */
   resume(): void {
-    this.isPaused = false;
+    this.isPaused = this.isUnloaded = false;
     this.next();
   }
 
@@ -155,12 +172,10 @@ export class VisibleCursor {
   /** Releases its blocks. If it is on a value, it pauses but keeps `key`, and `resume` reads that value again. */
   unload(): void {
     if (this.isPaused) return;
-    this.#inner.unload?.();
-    this.#readAhead?.release();
-    this.source = noBytes;
+    this.#releaseBlocks();
     if (!this.isValid) return;
     this.#reach(this.key, false);
-    this.#needsSeek = true;
+    this.#needsSeek = this.isUnloaded = this.#isValueWanted = true;
     this.#pause();
   }
 
@@ -177,9 +192,35 @@ export class VisibleCursor {
   /** Static, so that a step allocates no closure. */
   static #move(cursor: VisibleCursor): void {
     if (cursor.#needsSeek) cursor.#seekUndecided();
-    if (cursor.#isReverse) return cursor.#showReverse();
-    if (cursor.isValid) cursor.#skipKey(cursor.key);
-    cursor.#showForward();
+    if (cursor.#isReverse) {
+      cursor.#showReverse();
+    } else {
+      if (cursor.isValid) cursor.#skipKey(cursor.key);
+      cursor.#showForward();
+    }
+    if (cursor.isValid) cursor.#completeValue();
+    else cursor.source = noBytes;
+  }
+
+  #completeValue(): void {
+    if (isShortened(this)) {
+      if (this.#defersLargeValues && !this.#isValueWanted) return this.unload();
+      // After a miss, the cursor returns to this key.
+      this.#reach(this.key, false);
+      this.isValid = false;
+      const { source, valueStart, valueEnd } = wholeValueOf(this);
+      this.isValid = true;
+      this.source = source;
+      this.valueStart = valueStart;
+      this.valueEnd = valueEnd;
+    }
+    this.#isValueWanted = false;
+  }
+
+  #releaseBlocks(): void {
+    this.#inner.unload?.();
+    this.#readAhead?.release();
+    this.source = noBytes;
   }
 
   #seekUndecided(): void {

@@ -40,7 +40,7 @@ export class Block {
   readonly entriesEnd: number;
   /** The offset of each restart. */
   readonly restarts: readonly number[];
-  readonly #place: { readonly path: string; readonly offset: number };
+  readonly place: { readonly path: string; readonly offset: number };
 
   /**
    * @param payload Kept.
@@ -49,7 +49,7 @@ export class Block {
    */
   constructor(payload: Uint8Array, place: { path: string; offset: number }) {
     this.bytes = payload;
-    this.#place = place;
+    this.place = place;
     const sizeBytes = payload.length;
     const count = sizeBytes < 4 ? 0 : getU32(this.bytes, sizeBytes - 4);
     this.entriesEnd = sizeBytes - 4 - 4 * count;
@@ -87,7 +87,7 @@ export class Block {
 
   /** Returns the error for a malformed entry. */
   corruption(position: number, state: string): StorageError {
-    const { path, offset } = this.#place;
+    const { path, offset } = this.place;
     return corruptionAt(path, offset, `the entry at ${position} is malformed: ${state}`);
   }
 }

@@ -25,6 +25,9 @@ import type { Compression } from "../model/options.ts";
 /** Bytes after a stored payload: compression 1 + payload size 4 + checksum 4. */
 export const blockTrailerSizeBytes = 9;
 
+/** Only a large value makes a block exceed this size. */
+export const largeBlockBytes = 65_536;
+
 /** The largest payload that is compressed. The longest value and key fit in twice. */
 const compressedPayloadSizeBytesMax = 64 * 1_048_576;
 

@@ -33,7 +33,12 @@ import { attempt, isSyncFailure, syncNewFile } from "../model/errors.ts";
 import type { Compression, TableOptions } from "../model/options.ts";
 import { BlockBuilder } from "./block_builder.ts";
 import { BloomFilterBuilder } from "./bloom_filter.ts";
-import { appendBlock, type BlockHandle, blockTrailerSizeBytes } from "./physical_block.ts";
+import {
+  appendBlock,
+  type BlockHandle,
+  blockTrailerSizeBytes,
+  largeBlockBytes,
+} from "./physical_block.ts";
 import {
   cipherNameOf,
   encodeFooter,
@@ -117,6 +122,8 @@ export class SstableWriter {
     start: number,
     end: number,
   ): void {
+    // A large value gets a block of its own, so that reading its neighbors does not read it.
+    if (end - start > largeBlockBytes && this.#block.entryCount > 0) this.#finishBlock();
     if (this.#blockToIndexSizeBytes > 0) this.#indexBlock(key);
     this.#block.add(key, version, kind, source, start, end);
     if (this.#tally.add(key, version, kind, source, start, end)) this.#filter.add(key);

@@ -22,7 +22,7 @@ import { versionMax } from "../model/cursor.ts";
 import type { ByteReader, ByteWriter } from "../env/mod.ts";
 import { invariant, latin1Decode, MalformedBytesError } from "../env/mod.ts";
 import { treeKeySizeBytesMax } from "./block_builder.ts";
-import { type BlockHandle, blockTrailerSizeBytes } from "./physical_block.ts";
+import { type BlockHandle, blockTrailerSizeBytes, largeBlockBytes } from "./physical_block.ts";
 
 /** Builds the index from the blocks of a table, in order. */
 export class TableIndexBuilder {
@@ -51,7 +51,9 @@ export class TableIndexBuilder {
   ): void {
     const { nextKey } = block;
     const isExact = nextKey === undefined || nextKey === last.key;
-    const key = isExact ? last.key : separatorBetween(last.key, nextKey);
+    // A seek for a key between two blocks reads the first, unless its separator is its last key.
+    const isTight = isExact || block.sizeBytes > largeBlockBytes;
+    const key = isTight ? last.key : separatorBetween(last.key, nextKey);
     invariant(isExact || (last.key <= key && key < nextKey), "A separator separates");
     this.#keys.push(key);
     this.#versions.push(isExact ? last.version : 0);
@@ -107,6 +109,7 @@ export class TableIndex {
   readonly blockCount: number;
   /** The end of the data blocks. */
   readonly dataEnd: number;
+  readonly hasLargeBlocks: boolean = false;
   readonly #prefix: string;
   readonly #suffixes: Uint8Array;
   /** By block, and one more for the end. */
@@ -139,7 +142,9 @@ export class TableIndex {
       for (let at = prefixSize; at < keySize; at++) suffixes[end++] = separator[at];
       this.#suffixStarts[block + 1] = end;
       const version = reader.u64();
-      this.#offsets[block + 1] = this.#offsets[block] + reader.varint();
+      const sizeBytes = reader.varint();
+      this.#offsets[block + 1] = this.#offsets[block] + sizeBytes;
+      this.hasLargeBlocks ||= sizeBytes > largeBlockBytes;
       if (version === 0) continue;
       this.#versionedBlocks[versioned] = block;
       this.#versions[versioned++] = version;

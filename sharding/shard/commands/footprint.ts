@@ -154,7 +154,7 @@ export interface ProbedReplica {
   readonly newestVersion: number;
   readonly catalog: Catalog;
   /** Absent if the tree has no disk. */
-  readonly readPolicy?: Pick<ReadPolicy, "isSlow">;
+  readonly readPolicy?: Pick<ReadPolicy, "isSlow" | "prefetchBytesMax">;
 }
 
 /** The replica that a command is probed on, and the command's request. */

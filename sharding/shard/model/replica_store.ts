@@ -53,7 +53,8 @@ export interface StoreCursor {
   drain?(sink: { take(value: LocatedValue, keySize: number): boolean }): void;
   /** Goes on after a pause. Only while `isPaused`. */
   resume(): void;
-  /** As `VisibleCursor.loadedBytes` and `unload`. A store in memory needs neither. */
+  /** As `VisibleCursor.loadedBytes`, `isUnloaded` and `unload`. A store in memory needs none. */
+  readonly isUnloaded?: boolean;
   readonly loadedBytes?: number;
   unload?(): void;
   /** Releases the files that the cursor reads. */
@@ -98,7 +99,7 @@ export interface ReadStore {
   /** Walks the live values of a range. */
   cursor(range: StoreRange): StoreCursor;
   /** Returns the size of a range as it is now: exact for a few keys. Replicas differ in it. */
-  sizeOf(range: { readonly start: string; readonly end: string }): RangeSize;
+  sizeOf(range: Parameters<Engine["sizeOf"]>[0]): RangeSize;
 }
 
 /** A tree while an entry of the log is applied. */

@@ -49,7 +49,7 @@ export interface PrefetchedReplica extends TriedReplica {
 
 /**
  * Bytes that all entries of a thread may pin: enough for the largest transaction, and less for entries that are not
- * next. Further blocks are loaded and dropped, which leaves them in the operating system's page cache.
+ * next or on a small node. Further blocks are loaded and dropped, which leaves them in the operating system's page cache.
  */
 const pinnedBytesMax = 96 * 1_048_576;
 const pinnedAheadBytesMax = 16 * 1_048_576;
@@ -112,9 +112,9 @@ export class ReplicaPrefetch implements EntryPrefetch {
   }
 
   #reserve(sizeBytes: number): boolean {
-    if (this.#charge(sizeBytes) <= (this.#isNext ? pinnedBytesMax : pinnedAheadBytesMax)) {
-      return true;
-    }
+    const allowedBytes = this.#replica.readPolicy?.prefetchBytesMax ?? Infinity;
+    const nextBytesMax = Math.max(pinnedAheadBytesMax, Math.min(pinnedBytesMax, allowedBytes));
+    if (this.#charge(sizeBytes) <= (this.#isNext ? nextBytesMax : pinnedAheadBytesMax)) return true;
     this.#charge(-sizeBytes);
     this.#isIncomplete ||= !this.#isNext;
     return false;

@@ -10,7 +10,7 @@ import { diskWith, expectCursorEquals, writeTable } from "../sstable/table_fixtu
 async function openRun(capacityBytes: number) {
   const disk = diskWith("/t");
   const cache = new BlockCache(0, capacityBytes);
-  const policy = new ReadPolicy({ monotonicMs: () => 0 });
+  const policy = new ReadPolicy({ monotonicMs: () => 0, yield: () => Promise.resolve() });
   const reads = { blockingCount: 0 };
   policy.observe = () => void reads.blockingCount++;
   const entries = Array.from({ length: 24 }, (_, at) => (

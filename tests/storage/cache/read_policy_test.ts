@@ -4,7 +4,7 @@ import { ReadPolicy } from "../../../storage/mod.ts";
 /** Returns a function that serves 50,000 requests, each with one read and 0.05 ms of other work. */
 function server() {
   let nowMs = 0;
-  const policy = new ReadPolicy({ monotonicMs: () => nowMs });
+  const policy = new ReadPolicy({ monotonicMs: () => nowMs, yield: () => Promise.resolve() });
   return (readMs: (request: number) => number) => {
     const fromMs = nowMs;
     let [asyncCount, blockedMs] = [0, 0];
