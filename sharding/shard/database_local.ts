@@ -58,6 +58,7 @@ import {
   type NumberingRecords,
 } from "./writes/batch_numbering.ts";
 import { recordedResult } from "./model/request_memory.ts";
+import { readHolder } from "./reads/range_read.ts";
 import { toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
 import type { StoreValue } from "./model/replica_store.ts";
@@ -211,7 +212,7 @@ export class LocalDatabase implements Database, ShardReader {
 
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult> {
     const { limit, reverse, keysOnly, withOwners, sizeBytesMax = scanSizeBytesDefault } = options;
-    return this.atVersion({ ...options, range }, (at, context) => {
+    return this.#readRange(range, options, (at, context) => {
       invariant(limit >= 1, () => `A scan has a limit from 1: ${limit}`);
       const request = { range, at, limit, sizeBytesMax, reverse, keysOnly, withOwners };
       return dispatch(scanRead, request, context);
@@ -219,7 +220,7 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   count(range: KeyRange, options: ReadOptions): Promise<{ count: number; version: number }> {
-    return this.atVersion({ ...options, range }, async (at, context) => ({
+    return this.#readRange(range, options, async (at, context) => ({
       count: await dispatch(countRead, { range, at }, context),
       version: at,
     }));
@@ -260,6 +261,23 @@ export class LocalDatabase implements Database, ShardReader {
       options,
       () => this.#versions.withVersion(options, (at) => read(at, this.#context(options))),
     );
+  }
+
+  /** As `atVersion`. Many reads may get their version in one turn, and each then seeks in every shard. */
+  #readRange<Result>(
+    range: KeyRange,
+    options: ReadOptions,
+    read: (at: number, context: DatabaseContext) => Result | Promise<Result>,
+  ): Promise<Result> {
+    const { clock } = this.#config;
+    return this.atVersion({ ...options, range }, (at, context) => {
+      const mustWait = !isPlaced(context.placed) && clock.isTurnSpent?.(clock.monotonicMs());
+      if (mustWait !== true) return read(at, context);
+      const hold = this.#replica.hold(readHolder, { version: at, range, isEarly: true });
+      return clock.yield()
+        .then(() => hold.isEnded ? this.#readRange(range, options, read) : read(at, context))
+        .finally(() => hold.release());
+    });
   }
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {

@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { buggify, Slices } from "../../../storage/env/mod.ts";
+import { buggify, Semaphore, Slices } from "../../../storage/env/mod.ts";
 import {
   horizonOf,
   horizonOver,
@@ -53,6 +53,10 @@ interface Source {
 }
 
 const entriesPerStep = 256;
+/** A search keeps two cursors open in every shard, and a small request may check a hundred ranges. */
+const runningCountMax = 16;
+/** By the clock of a thread. */
+const slots = new WeakMap<object, Semaphore>();
 
 /**
  * Returns a version before which no key of the range expires. It is 0 if the range has changed, or if that can no
@@ -60,19 +64,28 @@ const entriesPerStep = 256;
  */
 export const rangeChangesRead: RangeRead<ChangesRequest, number> = rangeRead({
   name: "range_changes",
-  async read(request, context) {
-    const { range: { start = "", end }, since, at } = request;
-    // A node without shards may not have heard of the restore yet.
-    checkKept(context.replica.abandoned, since);
-    if (end !== undefined && end <= start) return versionMax;
-    if (isDropped(request, { horizons: context.replica.horizons, through: at })) return 0;
-    if (await firstAnswer([writtenByTime, writtenByRange], request, context) !== false) return 0;
-    // The values of a small range give the exact version. The index is read only as far as `through`.
-    const due = await firstAnswer([expiryByRange, expiryByTime], request, context) ?? 0;
-    return due <= at ? 0 : due;
+  read(request, context) {
+    const slot = slots.get(context.clock) ?? new Semaphore(runningCountMax);
+    slots.set(context.clock, slot);
+    return slot.run(() => nextChange(request, context));
   },
   merge: (parts) => Math.min(versionMax, ...parts),
 });
+
+async function nextChange(request: ChangesRequest, context: ReadContext): Promise<number> {
+  const { range: { start = "", end }, since, at } = request;
+  const { clock, deadlineMs } = context;
+  if (clock.isTurnSpent?.(clock.monotonicMs()) === true) await clock.yield();
+  checkDeadline(clock.monotonicMs(), deadlineMs);
+  // A node without shards may not have heard of the restore yet.
+  checkKept(context.replica.abandoned, since);
+  if (end !== undefined && end <= start) return versionMax;
+  if (isDropped(request, { horizons: context.replica.horizons, through: at })) return 0;
+  if (await firstAnswer([writtenByTime, writtenByRange], request, context) !== false) return 0;
+  // The values of a small range give the exact version. The index is read only as far as `through`.
+  const due = await firstAnswer([expiryByRange, expiryByTime], request, context) ?? 0;
+  return due <= at ? 0 : due;
+}
 
 /** Runs searches in turns until one has an answer. */
 async function firstAnswer<Found>(

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Clock, ignore } from "../../../storage/env/mod.ts";
+import { type Clock, ignore, Semaphore } from "../../../storage/env/mod.ts";
 import type { Check, CommandResult, KeyRange } from "../api/database.ts";
 import { rangeChecksOf } from "../commands/check.ts";
 import { ShardError } from "../model/errors.ts";
@@ -20,6 +20,9 @@ export interface ValidatedChecks extends Disposable {
 
 /** A command may still commit this long after its deadline without failing for an expiry outside its ranges. */
 const marginMicros = 5_000_000;
+
+/** The ranges of one transaction that are searched at once, so that those of others need not wait for all. */
+const runningCountMax = 8;
 
 /** Validates the ranges among some checks. @throws {ShardError} also `version_to_come`, `version_abandoned`. */
 export function validateRanges(
@@ -48,8 +51,9 @@ export function validateRanges(
       const hold = replica.hold(readHolder, { ...scope, version: at, isEarly: true });
       holds.defer(() => hold.release());
     }
+    const slots = new Semaphore(runningCountMax);
     const validated = await Promise.all(
-      checks.map((check) => validate(check, { at, through }, context)),
+      checks.map((check) => slots.run(() => validate(check, { at, through }, context))),
     );
     // Not earlier: the reads may have waited for the recovery.
     const recovered = await recoveredVersion?.(deadlineMs) ?? 0;
