@@ -12,6 +12,7 @@
  *
  * @module
  */
+import { mapInSteps, runSteps } from "../../storage/env/mod.ts";
 import {
   type Check,
   type CommandResult,
@@ -128,7 +129,7 @@ export async function runWithJobs(
     }
     const states: (JobState | undefined)[] = [];
     for (const one of cancels) states.push(await changes.cancel(one, now));
-    const plan = planInsertions(store, given, { changes, now, serials });
+    const plan = await planInsertions(store, given, { changes, now, serials });
     const ackChecks = items.flatMap((job, at) => checksOf(acks[at], job));
     const conditions = cancels.map((one, at) => conditionOf(one, states[at]));
     const remembered = request === undefined || named.length === 0 ? [] : remembering(
@@ -193,7 +194,7 @@ function conditionOf(cancellation: Cancellation, state: JobState | undefined): C
   return { key, version: isCancellable(cancellation, state) ? null : versionNever };
 }
 
-function planInsertions(
+async function planInsertions(
   store: QueueStore,
   given: QueueTransaction,
   { changes, now, serials }: {
@@ -201,13 +202,16 @@ function planInsertions(
     readonly now: number;
     readonly serials: readonly number[];
   },
-): Insertions {
+): Promise<Insertions> {
   const { shifts, codes } = colocationOf(store, given, { now, serials });
+  // Finding a name in the shard of a given ID takes about as many hashes as there are shards.
+  const shiftOf = (job: NewJob, at: number): number =>
+    shifts.at(at) ?? serialShiftOf(store, job, { due: dueOf(job, now), serial: serials[at] });
+  const allShifts = await runSteps(mapInSteps(given.jobs, shiftOf), store.clock);
   const numbers = [now, ...codes];
   const holderIds = given.jobs.map((job, at) => {
-    const due = dueOf(job, now);
-    const shift = shifts.at(at) ?? serialShiftOf(store, job, { due, serial: serials[at] });
-    const id = newItemName(due, serials[at] + shift);
+    const shift = allShifts[at];
+    const id = newItemName(dueOf(job, now), serials[at] + shift);
     const { outcome, holderId } = changes.enqueue(job, { id, now });
     const outcomeCode = job.isReplacing && outcome !== "duplicate"
       ? outcomeCodes.indexOf(outcome) * outcomeUnit

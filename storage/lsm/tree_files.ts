@@ -195,7 +195,11 @@ export class TreeFiles {
 
   /** The damage of a table, whoever has met it; undefined if none is known. */
   get damage(): StorageError | undefined {
-    const table = this.current.tables().find(({ damagedBlocks }) => damagedBlocks.size > 0);
+    // Each failed request asks every shard, so this builds no list.
+    let table: SstableReader | undefined;
+    for (const level of this.current.levels) {
+      table ??= level.find(({ damagedBlocks }) => damagedBlocks.size > 0);
+    }
     if (table === undefined) return undefined;
     const { meta, damage, damagedBlocks, blockCount } = table;
     const message = `Cannot read ${this.pathOf(meta.number)}: ${damagedBlocks.size} of its ` +

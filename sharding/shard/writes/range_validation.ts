@@ -46,8 +46,9 @@ export function validateRanges(
     // With a short retention, the change records could be vacuumed before the command is applied.
     const readsChanges = through - at > replica.retentionMicros;
     using holds = new DisposableStack();
-    const scopes = ranges.map(({ range }) => ({ range, readsChanges }));
-    for (const scope of [...scopes, ...(keys ?? []).map((key) => ({ range: only(key) }))]) {
+    // One pin covers all ranges, because each takes memory in every shard.
+    const keyScopes = (keys ?? []).map((key) => ({ range: only(key) }));
+    for (const scope of [{ range, readsChanges }, ...keyScopes]) {
       const hold = replica.hold(readHolder, { ...scope, version: at, isEarly: true });
       holds.defer(() => hold.release());
     }
