@@ -140,7 +140,7 @@ export class MergedStore implements ReadStore {
     }
   }
 
-  sizeOf(range: TreeRange): RangeSize {
+  sizeOf(range: Parameters<Engine["sizeOf"]>[0]): RangeSize {
     return this.#onlyStoreOf(range)?.sizeOf(range) ??
       sumOfSizes(mapReads(this.#stores, (store) => store.sizeOf(range)));
   }

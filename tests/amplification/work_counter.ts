@@ -9,6 +9,9 @@ import { VisibleCursor } from "../../storage/reads/visible_cursor.ts";
 /** Each entry also counts as this many bytes, so that small ones are not free. */
 const entrySizeBytes = 256;
 
+/** Opening a cursor takes as long as this many bytes. */
+const seekSizeBytes = 4_096;
+
 /** Observes the storage engine and the JSON parser of this isolate, until it is disposed. */
 export class WorkCounter implements Disposable {
   /** The entries that were looked up or written, and the text that was parsed. */
@@ -29,6 +32,7 @@ export class WorkCounter implements Disposable {
     for (const name of ["getOr", "locate", "entry"] as const) {
       this.#observe(engine, name, () => entrySizeBytes);
     }
+    this.#observe(engine, "cursor", () => seekSizeBytes);
     this.#observe(VisibleCursor.prototype, "next", () => entrySizeBytes);
     this.#observe(JSON, "parse", ([text]) => String(text).length);
   }
