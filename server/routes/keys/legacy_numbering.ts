@@ -22,7 +22,7 @@ import {
   type Numbering,
 } from "./batch_items.ts";
 import { LegacyRecords } from "./legacy_records.ts";
-import { surveyBatch } from "./legacy_survey.ts";
+import { needsNoSurvey, surveyBatch } from "./legacy_survey.ts";
 import { parsedSizeOf } from "./mutations.ts";
 
 const uncertain: BatchOperationResult = {
@@ -57,6 +57,10 @@ export async function runNumbered(
   // One unavailable shard must leave time for the operations on the others.
   const deadlineMs = (clock.monotonicMs() + exchange.deadlineMs) / 2;
   const records = new LegacyRecords(exchange, { request: batch.request, deadlineMs });
+  if (!batch.given.some(mayBeRefused) && await needsNoSurvey(exchange, { batch, records })) {
+    const { asked, request } = batch;
+    return { asked, results: await batch.run({ operations: asked.filter(isOperation), request }) };
+  }
   const numberings = await numberingsOf(exchange, batch);
   const [byPosition, own] = numberings;
   const { keys, verdicts, isRetry, undeclared } = await surveyBatch(exchange, {

@@ -53,6 +53,18 @@ export function mayShift(items: readonly Given[]): boolean {
   return items.some((one, at) => at > 0 && sizeOf(items[at - 1]) > sizeOf(one));
 }
 
+/** Returns whether a batch without refusals has no earlier attempt, and no key that needs a declaration. */
+export async function needsNoSurvey(
+  exchange: Exchange,
+  { batch, records }: Pick<SurveyRequest, "batch" | "records">,
+): Promise<boolean> {
+  const { given, asked } = batch;
+  const keys = asked.map((one) => isOperation(one) ? one.key : "");
+  const groups = new Set(keys).size === keys.length ? [] : placesByKey(keys);
+  if (groups.some((places) => mayShift(places.map((at) => given[at])))) return false;
+  return (await records.usedScopes(await scopesOf(exchange, batch))).length === 0;
+}
+
 /** Surveys a batch. It reads records only while the cluster may have some of protocol 19. */
 export async function surveyBatch(exchange: Exchange, request: SurveyRequest): Promise<Survey> {
   const { clock, database } = exchange.context;
@@ -73,7 +85,7 @@ export async function surveyBatch(exchange: Exchange, request: SurveyRequest): P
 
   const recorded = new Set<number>();
   let isOwn = true;
-  for (const scope of await records.usedScopes(await scopesOf(exchange, { batch, names }))) {
+  for (const scope of await records.usedScopes(await scopesOf(exchange, batch))) {
     const asked = isSame(scope.request, batch.request)
       ? batch.asked
       : await batch.plan(scope.request);
@@ -174,9 +186,10 @@ function explains(numbering: Numbering, places: readonly number[], found: Number
 /** Returns the scopes of the items that are the first accepted one under some limit. */
 async function scopesOf(
   exchange: Exchange,
-  { batch, names }: { readonly batch: KeyedBatch; readonly names: readonly string[] },
+  batch: KeyedBatch,
 ): Promise<Scope[]> {
   const { given } = batch;
+  const { clock } = exchange.context;
   const meter = new StepMeter();
   const scopes = new Map<string, Scope>();
   let smallestBytes = Infinity;
@@ -184,18 +197,18 @@ async function scopesOf(
     const sizeBytes = sizeOf(one);
     if (sizeBytes >= smallestBytes && smallestBytes < Infinity) continue;
     smallestBytes = sizeBytes;
-    const key = names[first];
+    const key = await runSteps(namedKeyOf(batch.body, first), clock);
     const request = await runSteps(
       withFirstKey(exchange, { request: batch.request, key }),
-      exchange.context.clock,
+      clock,
     );
     // The record of an enqueue has a key that depends on the identity.
-    const asked = isEnqueue(one) && key !== names[0]
+    const asked = isEnqueue(one) && !isSame(request, batch.request)
       ? await batch.plan(request, given.map((other) => other === one ? one : leftOut))
       : batch.asked;
     const firstKey = keyOf(asked[first], batch) ?? key;
     scopes.getOrInsert(firstKey, { first, request, firstKey });
-    if (meter.isDue(key.length)) await exchange.context.clock.yield();
+    if (meter.isDue(key.length)) await clock.yield();
   }
   return [...scopes.values()];
 }
