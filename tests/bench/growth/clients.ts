@@ -99,10 +99,11 @@ async function commandClient(feature: Feature, target: Target): Promise<MeteredC
   const { cost: startup } = await runTimed("list none/", "", target);
   return {
     async run(_scene, job) {
-      const total = { cpuMs: 0, mebibytes: 0 };
+      const total = { cpuMs: 0, mebibytes: 0, subtractedCpuMs: 0 };
       const result = await feature.cli?.(async (line, stdin = "") => {
         const { output, cost } = await runTimed(line, stdin, target);
-        total.cpuMs += Math.max(0, cost.cpuMs - startup.cpuMs);
+        total.cpuMs += cost.cpuMs - startup.cpuMs;
+        total.subtractedCpuMs += startup.cpuMs;
         total.mebibytes = Math.max(total.mebibytes, cost.mebibytes - startup.mebibytes);
         return output;
       }, job);

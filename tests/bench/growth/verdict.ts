@@ -9,6 +9,8 @@ import { type Interface, interfaces } from "./interfaces.ts";
 export interface Cost {
   readonly cpuMs: number;
   readonly mebibytes: number;
+  /** The estimate of its startup, if that was measured in another process. `cpuMs` may then be negative. */
+  readonly subtractedCpuMs?: number;
 }
 
 export interface Costs {
@@ -34,7 +36,10 @@ const sides = ["node", "client"] as const;
 const measures = ["cpuMs", "mebibytes"] as const;
 
 /** Returns the higher ratio of the node and the client, which is infinite for a failed run. */
-export function ratioOf(cell: Cell, chosen: readonly (keyof Cost)[] = measures): number {
+export function ratioOf(
+  cell: Cell,
+  chosen: readonly (typeof measures[number])[] = measures,
+): number {
   if ("error" in cell) return Infinity;
   return Math.max(
     ...sides.flatMap((side) =>
@@ -56,10 +61,16 @@ export function passes(cell: Cell): boolean {
  */
 export function lowestCell(cells: readonly Cell[]): Cell {
   const measured = cells.filter((cell) => "small" in cell);
-  const lowest = (size: "small" | "large", side: keyof Costs): Cost => ({
-    cpuMs: Math.min(...measured.map((cell) => cell[size][side].cpuMs)),
-    mebibytes: Math.min(...measured.map((cell) => cell[size][side].mebibytes)),
-  });
+  const lowest = (size: "small" | "large", side: keyof Costs): Cost => {
+    const minOf = (figureOf: (cost: Cost) => number) =>
+      Math.min(...measured.map((cell) => figureOf(cell[size][side])));
+    // What is added to a subtracted startup lowers the difference, so each term has its own minimum.
+    return {
+      cpuMs: minOf(({ cpuMs, subtractedCpuMs = 0 }) => cpuMs + subtractedCpuMs) -
+        minOf(({ subtractedCpuMs = 0 }) => subtractedCpuMs),
+      mebibytes: minOf(({ mebibytes }) => mebibytes),
+    };
+  };
   return cells.find((cell) => "error" in cell) ?? {
     ...measured[0],
     small: { node: lowest("small", "node"), client: lowest("small", "client") },
@@ -133,7 +144,9 @@ export function costRow(cell: Cell): string[] {
     measures.map((measure) =>
       "error" in cell
         ? ""
-        : [cell.small, cell.large].map((costs) => whole(costs[side][measure])).join(" → ")
+        : [cell.small, cell.large].map((costs) => whole(Math.max(0, costs[side][measure]))).join(
+          " → ",
+        )
     )
   );
   return [cell.feature, interfaces[cell.interface], whole(cell.size), ...costs, ratiosOf(cell)];

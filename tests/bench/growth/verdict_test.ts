@@ -43,6 +43,17 @@ Deno.test("repeated growth cells count with the lowest cost at each size, unless
   equal(lowestCell([...cells, failed]), failed);
 });
 
+Deno.test("one disturbed startup of the CLI does not raise the ratio of a repeated growth cell", () => {
+  const cells = [400, 550].map((subtractedCpuMs): Cell => {
+    const costsOf = (totalMs: number): Costs => ({
+      ...small,
+      client: { cpuMs: totalMs - subtractedCpuMs, mebibytes: 0, subtractedCpuMs },
+    });
+    return { ...place, small: costsOf(600), large: costsOf(2_400) };
+  });
+  deepEqual([ratioOf(cells[1]), ratioOf(lowestCell(cells))], [37, 10]);
+});
+
 Deno.test("a growth cell is repeated in pairs while its ratio is above 12x", async () => {
   const outcomeOf = async (...ratios: number[]) => {
     const [first, ...later] = ratios.map((ratio) => grown("node", { cpuMs: 100 * ratio }));
