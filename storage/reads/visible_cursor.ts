@@ -104,6 +104,10 @@ export class VisibleCursor {
   readonly #defersLargeValues: boolean;
   /** Set from `unload` until the cursor is on that value again. */
   #isValueWanted = false;
+  /** Set until the first key is found. The cursors of all shards may wait for theirs at once. */
+  #isStarting = true;
+  /** Set if a miss has released the blocks, until the scan advances. */
+  #hasReleased = false;
 
   /** @param inner All entries. Used by this cursor only. */
   constructor(inner: Cursor, options: VisibleOptions) {
@@ -141,9 +145,13 @@ export class VisibleCursor {
       if (!this.isValid && !this.isPaused) readAhead.release();
       return;
     }
-    // Their outlines let the next attempt pass them. Many cursors may be waiting.
-    if (this.#defersLargeValues && this.loadedBytes > 0) this.#releaseBlocks();
     const hasAdvanced = this.#reachedKey !== this.#missedKey;
+    if (hasAdvanced) this.#hasReleased = false;
+    // Outlines let the next attempt pass the blocks. They may not be cached, so it tries that once per position.
+    if (this.#defersLargeValues && this.#isStarting && !this.#hasReleased && this.loadedBytes > 0) {
+      this.#hasReleased = true;
+      this.#releaseBlocks();
+    }
     this.#missedKey = this.#reachedKey;
     this.#task?.waitFor(readAhead.load(hasAdvanced ? this.#reachedKey : undefined));
     this.#needsSeek = true;
@@ -203,6 +211,7 @@ export class VisibleCursor {
   }
 
   #completeValue(): void {
+    this.#isStarting = false;
     if (isShortened(this)) {
       if (this.#defersLargeValues && !this.#isValueWanted) return this.unload();
       // After a miss, the cursor returns to this key.

@@ -5,7 +5,7 @@ import type { StoreRange } from "../../../sharding/shard/model/replica_store.ts"
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { SeededRandom, sumBy, SystemClock } from "../../../storage/env/mod.ts";
 import { BlockCache, ReadPolicy, ReadTask, versionMax } from "../../../storage/mod.ts";
-import { treeOptionsDefault } from "../../../storage/model/options.ts";
+import { type Compression, treeOptionsDefault } from "../../../storage/model/options.ts";
 import { applyEntry, memoryDisk, openEngine } from "../../support/storage/engine_fixture.ts";
 import { TableReads } from "../../support/storage/table_reads.ts";
 
@@ -13,7 +13,8 @@ const largeBytes = 100_000;
 const keyAt = (at: number) => `k${String(at).padStart(3, "0")}`;
 
 /** Opens shards that share a cache for twenty large values. */
-async function shardsOf(count: number, cacheBytes = 2_000_000) {
+async function shardsOf(count: number, cacheBytes = 2_000_000, compression: Compression = "none") {
+  const options = { ...treeOptionsDefault, table: { ...treeOptionsDefault.table, compression } };
   const map = new ShardMap(count, { kind: "tag" });
   const turn = { isSpent: false };
   const readPolicy = new ReadPolicy(
@@ -23,7 +24,7 @@ async function shardsOf(count: number, cacheBytes = 2_000_000) {
   const disks = Array.from({ length: count }, memoryDisk);
   const reads = disks.map((disk) => new TableReads(disk));
   const engines = await Promise.all(
-    disks.map((disk) => openEngine({ disk, blockCache, readPolicy, options: treeOptionsDefault })),
+    disks.map((disk) => openEngine({ disk, blockCache, readPolicy, options })),
   );
   const store = new MergedStore(map, engines);
   return {
@@ -99,6 +100,23 @@ Deno.test("a page over many shards reads only the large values that it returns",
     const readBytes = sumBy(shards.reads, ({ asyncBytes }) => asyncBytes);
     // Each read takes the next block along.
     ok(readBytes < 7 * largeBytes, `${readBytes} bytes`);
+  }
+});
+
+Deno.test("a list over shards does not reload blocks that have no outline", async () => {
+  for (const [cacheBytes, compression] of [[0, "none"], [0, "zstd"], [1e6, "zstd"]] as const) {
+    await using shards = await shardsOf(2, cacheBytes, compression);
+    for (const table of [0, 1, 2]) {
+      await shards.write(largeWrites(60).filter((_, at) => at % 3 === table));
+    }
+    shards.readPolicy.mode = "async";
+    for (const reverse of [false, true]) {
+      for (const one of shards.reads) one.reset();
+      equal((await shards.list({ reverse })).length, 60);
+      const readCount = sumBy(shards.reads, ({ asyncCount }) => asyncCount);
+      ok(readCount <= 60, `${readCount} reads with ${cacheBytes} bytes and ${compression}`);
+      deepEqual(shards.reads.flatMap(({ blocking }) => blocking), []);
+    }
   }
 });
 

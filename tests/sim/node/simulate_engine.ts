@@ -10,6 +10,7 @@ import { latin1Bytes, type Random, SeededRandom } from "../../../storage/env/mod
 import { EntryKind } from "../../../storage/model/cursor.ts";
 import type { Snapshot } from "../../../storage/mvcc/snapshot.ts";
 import type { VisibleCursor } from "../../../storage/reads/visible_cursor.ts";
+import { largeBlockBytes } from "../../../storage/sstable/physical_block.ts";
 import {
   applyEntry,
   drain,
@@ -38,12 +39,14 @@ import { SimDisk } from "../disk/sim_disk.ts";
 /** What may follow a round of writes. Each is a method of the run. */
 const stepNames = ["retract", "hold", "cursor", "flush", "vacuum", "reopen", "crash"] as const;
 const roundCount = 120;
+/** In some runs, one of so many values is large enough for a block of its own. */
+const valuesPerLarge = 64;
 
 /** Runs one seed, and returns the counts of its steps. Rejects if the engine differs from the map. */
 export async function simulateEngine(seed: number): Promise<FaultTable> {
   const random = new SeededRandom(seed);
   const scheduler = new Scheduler();
-  const run = new EngineRun(scheduler, random);
+  const run = new EngineRun(scheduler, random, seed % 4 === 3);
   const enabled = drawSubset(random.fork("steps"), stepNames);
   const counts: FaultTable = new Map();
   await scheduler.until((async () => {
@@ -69,6 +72,7 @@ class EngineRun {
   readonly #random: Random;
   readonly #configuration: Configuration;
   readonly #range: KeyRange;
+  readonly #hasLargeValues: boolean;
   readonly #model = new EngineModel();
   readonly #holds: Snapshot[] = [];
   readonly #cursors: { readonly cursor: VisibleCursor; readonly wanted: string[] }[] = [];
@@ -77,7 +81,8 @@ class EngineRun {
   #clock!: SimClock;
   #valueCount = 0;
 
-  constructor(scheduler: Scheduler, random: Random) {
+  constructor(scheduler: Scheduler, random: Random, hasLargeValues: boolean) {
+    this.#hasLargeValues = hasLargeValues;
     this.#scheduler = scheduler;
     this.#random = random;
     // Only many keys fill the deeper levels. Retention counts versions here.
@@ -246,7 +251,8 @@ class EngineRun {
 
   #drawValue(): string {
     const sizeBytes = drawSize(this.#random, 0, this.#configuration.valueSizeBytesMax);
-    return "".padEnd(sizeBytes, `${++this.#valueCount} `);
+    const isLarge = ++this.#valueCount % valuesPerLarge === 0 && this.#hasLargeValues;
+    return "".padEnd(sizeBytes + (isLarge ? largeBlockBytes : 0), `${this.#valueCount} `);
   }
 }
 
