@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Clock, ignore, Semaphore } from "../../../storage/env/mod.ts";
+import { type Clock, ignore, ignoring, Semaphore } from "../../../storage/env/mod.ts";
 import type { Check, CommandResult, KeyRange } from "../api/database.ts";
 import { rangeChecksOf } from "../commands/check.ts";
 import { ShardError } from "../model/errors.ts";
@@ -46,12 +46,16 @@ export function validateRanges(
     // With a short retention, the change records could be vacuumed before the command is applied.
     const readsChanges = through - at > replica.retentionMicros;
     using holds = new DisposableStack();
-    // One pin covers all ranges, because each takes memory in every shard.
-    const keyScopes = (keys ?? []).map((key) => ({ range: only(key) }));
-    for (const scope of [{ range, readsChanges }, ...keyScopes]) {
-      const hold = replica.hold(readHolder, { ...scope, version: at, isEarly: true });
-      holds.defer(() => hold.release());
-    }
+    const pin = (scope: { readonly range: KeyRange; readonly readsChanges?: boolean }) =>
+      holds.adopt(
+        replica.hold(readHolder, { ...scope, version: at, isEarly: true }),
+        (hold) => hold.release(),
+      );
+    // One pin covers all ranges, because each takes memory in every shard. But a retention rule between the ranges
+    // may have passed the version.
+    const whole = ignoring(ShardError, () => pin({ range, readsChanges }), "version_vacuumed");
+    for (const { range } of whole === undefined ? ranges : []) pin({ range, readsChanges });
+    for (const key of keys ?? []) pin({ range: only(key) });
     const slots = new Semaphore(runningCountMax);
     const validated = await Promise.all(
       checks.map((check) => slots.run(() => validate(check, { at, through }, context))),
