@@ -427,8 +427,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a value that was read past the cache changes with the next read",
     file: "storage/reads/sstable_reader.ts",
-    find: "if (!isPassing) return { version",
-    replace: "if (block >= 0) return { version",
+    find: "if (!isPassing || isWhole) {",
+    replace: "if (block >= 0) {",
     tests: ["tests/storage/reads/sstable_reader_test.ts"],
   },
   {
