@@ -26,6 +26,9 @@ const heapGrowthFraction = 0.5;
 /** Exceeds the allocation limit of a heap of several hundred megabytes. */
 const ballastBytes = 1_024 * mebibyte;
 
+/** The memory of the largest transaction. More is reserved by several requests, which do not allocate at once. */
+const reservedBytesMax = 128 * mebibyte;
+
 /** Part of the allowed growth that may survive a collection of the young generation. */
 const survivingRatioMax = 0.9;
 
@@ -68,6 +71,20 @@ export const ownHeap: Heap = {
     }
   },
 };
+
+/**
+ * Returns a heap whose resident size includes what running requests have reserved, on any thread. So garbage is
+ * collected before the largest request allocates its memory, which is faster than a collection.
+ */
+export function withReserved(work: { readonly usedBytes: number }, heap: Heap = ownHeap): Heap {
+  return {
+    ...heap,
+    usage() {
+      const { rss, heapUsed, external } = heap.usage();
+      return { rss: rss + Math.min(work.usedBytes, reservedBytesMax), heapUsed, external };
+    },
+  };
+}
 
 /** Returns a function that starts a collection if the limits, or those of the current plan, are exceeded. */
 export function garbageBound(

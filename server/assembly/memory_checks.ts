@@ -11,7 +11,12 @@ import {
   PeriodicTask,
   trimAllocator,
 } from "../../storage/env/mod.ts";
-import { garbageBound, garbageLimits, memoryTrim } from "../admission/garbage_bound.ts";
+import {
+  garbageBound,
+  garbageLimits,
+  memoryTrim,
+  withReserved,
+} from "../admission/garbage_bound.ts";
 import type { ServerConfig } from "../config/config.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { memoryLimitOf, memorySettings } from "../config/memory_settings.ts";
@@ -42,8 +47,12 @@ export function startMemoryChecks(
 ): () => void {
   const { admission: { memory }, context: { clock, logger, commons } } = requests;
   const limits = commons === undefined ? garbageLimits.alone : garbageLimits.data;
-  const boundGarbage = garbageBound(clock, { ...limits, memory });
-  const trim = memoryTrim(clock, memory, { trim: () => trimAllocator(config.word("dataDir")) });
+  const heap = withReserved(requests.memory.work);
+  const boundGarbage = garbageBound(clock, { ...limits, memory }, heap);
+  const trim = memoryTrim(clock, memory, {
+    heap,
+    trim: () => trimAllocator(config.word("dataDir")),
+  });
   const adoptLimit = (): void => {
     const limitBytes = memoryLimitOf(config);
     // Without a free file descriptor the cgroup's limit cannot be read, and would appear to be lifted.

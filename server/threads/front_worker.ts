@@ -11,7 +11,7 @@ import {
   ServingClock,
   shrinkHeap,
 } from "../../storage/env/mod.ts";
-import { garbageBound, garbageLimits } from "../admission/garbage_bound.ts";
+import { garbageBound, garbageLimits, withReserved } from "../admission/garbage_bound.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
@@ -49,7 +49,8 @@ function run({ setup, ends, address }: FrontStart): void {
       onFatal("reason" in event ? event.reason : event.error);
     });
   }
-  const boundGarbage = garbageBound(clock, { ...garbageLimits.http, memory });
+  const heap = withReserved(front.server.memory.work);
+  const boundGarbage = garbageBound(clock, { ...garbageLimits.http, memory }, heap);
   garbageChecks.add(boundGarbage);
   setInterval(() => {
     const limitBytes = commons?.memoryLimit[0] || memory.plan.limitBytes;

@@ -29,7 +29,7 @@ const writeSeconds = 3;
 const busyOutcome = /^(cancelled|408|429|50[34]|gRPC (4|8|14))\b/;
 const pollMs = 10;
 /** A stream or a wait is cancelled after this many polls without any progress. */
-const quietPollCounts = { started: 10, unanswered: 100 };
+const quietPollCounts = { started: 10, unanswered: 100, alone: 1_000 };
 const keptBytesMax = 400;
 
 /** Sends the case at each of its sizes, until a request is served. */
@@ -103,7 +103,8 @@ async function burst(
   const ended = Promise.all(sent);
   const wait = async (): Promise<void> => {
     for (quietCount = 0; pendingCount > 0; quietCount++) {
-      if (isOpen && quietCount > quietPollCounts[isStarted ? "started" : "unanswered"]) return;
+      const state = isStarted ? "started" : requests.length > 1 ? "unanswered" : "alone";
+      if (isOpen && quietCount > quietPollCounts[state]) return;
       const limitMs = outcomes.served > 0 ? workMs : patience * workMs;
       if (subject.workMs() - startMs > limitMs) return;
       await Promise.race([ended, subject.sleep(pollMs)]);

@@ -1,5 +1,10 @@
 import { deepEqual } from "node:assert/strict";
-import { memoryTrim } from "../../../server/admission/garbage_bound.ts";
+import {
+  garbageBound,
+  garbageLimits,
+  memoryTrim,
+  withReserved,
+} from "../../../server/admission/garbage_bound.ts";
 import { memoryPlan } from "../../../server/config/memory_plan.ts";
 
 Deno.test("memoryTrim() trims after growth near the limit, and ever more rarely without it", () => {
@@ -43,4 +48,30 @@ Deno.test("memoryTrim() collects and trims every second while no request may sta
   steps.length = 0;
   for (memory.isExhausted = true; second < 74; second++) check();
   deepEqual(steps, Array(4).fill(["collect", "trim"]).flat());
+});
+
+Deno.test("garbage is collected and trimmed as soon as a large request has reserved its memory", () => {
+  const mebibyte = 2 ** 20;
+  const memory = { plan: memoryPlan(512 * mebibyte) };
+  const work = { usedBytes: 0 };
+  const calls: string[] = [];
+  let [nowMs, external] = [0, 0];
+  const clock = { monotonicMs: () => nowMs };
+  const heap = withReserved(work, {
+    usage: () => ({ rss: 400 * mebibyte, heapUsed: 0, external }),
+    startCollection: () => void calls.push("collect"),
+  });
+  const bound = garbageBound(clock, { ...garbageLimits.data, memory }, heap);
+  const trim = memoryTrim(clock, memory, { heap, trim: () => void calls.push("trim") });
+  const check = () => {
+    calls.length = 0;
+    bound();
+    trim();
+    return calls;
+  };
+  for (; nowMs < 9_000; nowMs += 1_000) check();
+  external = 40 * mebibyte;
+  deepEqual(check(), []);
+  work.usedBytes = 128 * mebibyte;
+  deepEqual(check(), ["collect", "trim"]);
 });
