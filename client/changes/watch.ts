@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignoreFailure } from "../connection/lost_session.ts";
 import { withChecks } from "../arguments/checked_calls.ts";
 import { mirrorSignatures } from "../arguments/signatures.ts";
 import { countStream } from "../runtimes/browser_streams.ts";
@@ -134,7 +135,7 @@ async function* follow(
             conflicts: options.conflicts,
             prev: options.prev,
           }),
-          options: { ...options, signal, lane: "none" },
+          options: { ...options, signal, lane: "none", isBackground: true },
           read: (answer) => answer,
         });
         isOpen = true;
@@ -174,6 +175,7 @@ async function* follow(
           const isMirror = from === null && !options.initial;
           const isPositionLost = remedy === "none" || (error as AnkyloError).code === "gone";
           if (!isOpen || !isMirror || !isPositionLost) throw error;
+          ignoreFailure(error);
           version = null;
         }
       } finally {

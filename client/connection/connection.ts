@@ -36,6 +36,7 @@ import { retryMsLeft, retryWindowMs } from "./retry_window.ts";
 import { Routing } from "./routing.ts";
 import { SearchLeader } from "./search_leader.ts";
 import { abandonConnections, closeSpares, defaultFetch } from "../runtimes/default_fetch.ts";
+import { areOfTwoSites, onIgnored } from "./lost_session.ts";
 import { LateResponses } from "./late_responses.ts";
 import { textTransport } from "../runtimes/text_fetch.ts";
 import { WarningReporter } from "../core/warning_reporter.ts";
@@ -47,6 +48,8 @@ export type Timed = Call & {
   /** A limit for attempts that doubles whenever one reaches it. */
   readonly attemptMsMax?: number;
   readonly lane?: Lane;
+  /** Set for watches and renewals, which continue if an earlier request has ended the session. */
+  readonly isBackground?: boolean;
 };
 
 /** A request for a route of the HTTP API, with all its tries. */
@@ -109,6 +112,8 @@ const noSession = "0".repeat(20);
 /** What a connection shares with its forks. It holds no promise and no timer. */
 interface SharedState {
   session: string;
+  /** Set if a session has ended, and no call has reported that yet. */
+  isLossUnreported?: boolean;
   /** Number of failures: each moves on to the next URL. */
   failureCount: number;
   readonly json: JsonCodec;
@@ -228,7 +233,12 @@ export class Connection {
 
   /** Notes a version that the client has seen. */
   saw(version: string | null): void {
-    if (version && version > this.session) this.session = version;
+    if (!version) return;
+    // No site is known to have all that the client has seen.
+    if (areOfTwoSites(version, this.session)) {
+      this.session = version;
+      this.#shared.isLossUnreported = true;
+    } else if (version > this.session) this.session = version;
   }
 
   /** Moves on to the next URL after the stream of a watch has ended: its node may be partitioned. */
@@ -245,6 +255,13 @@ export class Connection {
   async send<Answer>(request: RouteRequest<Answer>): Promise<Answer> {
     const { options, isLast } = request;
     const { lane = "calls", signal } = options;
+    if (this.#shared.isLossUnreported && !isLast && !options.isBackground) {
+      this.#shared.isLossUnreported = false;
+      const detail = "The session has ended: the client has reached another site or a restored " +
+        "cluster, which may lack its writes";
+      const problem = { status: 410, code: "version_abandoned", detail, header: "Ankylo-Session" };
+      throw this.#endingSession(errorOf(problem));
+    }
     const endsAt = isLast ? Infinity : this.endOf(options);
     if (isLast || lane === "none") return await this.#retry(request, { endsAt });
     const entered = this.#lanes.enter(lane, { endsAt, signal, endpoints: this.endpoints });
@@ -254,6 +271,12 @@ export class Connection {
     } finally {
       permit.release();
     }
+  }
+
+  #endingSession(refusal: AnkyloError): AnkyloError {
+    this.session = noSession;
+    onIgnored(refusal, () => this.#shared.isLossUnreported = true);
+    return refusal;
   }
 
   async #retry<Answer>(
@@ -383,13 +406,14 @@ export class Connection {
         const retryAfter = answer.status === 429 &&
           retryAfterSeconds(answer.headers.get("retry-after"));
         const problem = await answer.json().catch(() => {});
-        // The cluster was restored to before what this client has seen, or is another site. The program hears of it once.
-        if (problem?.header === "Ankylo-Session" && !write?.isStranded) this.session = noSession;
-        throw errorOf(
+        const refusal = errorOf(
           { ...problem, ...retryAfter && { retryAfter }, status: answer.status },
           isWrite,
           { isFromCluster: isClusterProblem(answer, problem) },
         );
+        // The cluster was restored to before what this client has seen, or is another site. The program hears of it once.
+        const endsSession = problem?.header === "Ankylo-Session" && !write?.isStranded;
+        throw endsSession ? this.#endingSession(refusal) : refusal;
       } catch (cause) {
         silence?.clear();
         const isOverdue = signal?.aborted

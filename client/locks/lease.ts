@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignoreFailure } from "../connection/lost_session.ts";
 import { withChecks } from "../arguments/checked_calls.ts";
 import { leaseSignatures } from "../arguments/signatures.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
@@ -87,7 +88,7 @@ export async function holdLease(
     revoke,
     // If that fails, the lease expires.
     [Symbol.asyncDispose]: () =>
-      revoke({ timeout: renewal.remainingMs === 0 ? lostTimeout : timeout }).catch(() => {}),
+      revoke({ timeout: renewal.remainingMs === 0 ? lostTimeout : timeout }).catch(ignoreFailure),
   };
   return withChecks(lease, "lease.", leaseSignatures);
 }

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { ignoreFailure } from "../connection/lost_session.ts";
 import { addAbortListener, removeAbortListener } from "../core/abort_listeners.ts";
 import { batchPath } from "../keys/call_queue.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
@@ -146,7 +147,7 @@ class LockKey {
 
   /** Deletes the key, unless it has passed to another holder. If that fails, its TTL ends it. */
   async release(db: Client): Promise<void> {
-    if (this.version) await db.delete(this.key, { ifVersion: this.version }).catch(() => {});
+    if (this.version) await db.delete(this.key, { ifVersion: this.version }).catch(ignoreFailure);
   }
 }
 
@@ -215,7 +216,7 @@ async function acquire(
       failure ??= new AnkyloError("conflict", "Cannot lock: others are waiting", {
         code: "locked",
       });
-      const value = await db.get(lock.key, call).catch(() => {});
+      const value = await db.get(lock.key, call).catch(ignoreFailure);
       if (typeof value === "string") failure.message += ` (the lock is ${value})`;
       throw failure;
     }
@@ -276,7 +277,8 @@ async function removalOf(
     for await (const change of db.watch(range, { from, signal: late.signal })) {
       if (change.type !== "set" || (isQueued && !isWaiter(change))) return;
     }
-  } catch {
+  } catch (error) {
+    ignoreFailure(error);
     // Without a watch, the waiter polls.
     if (!late.signal.aborted) await pauseBefore(9);
   } finally {

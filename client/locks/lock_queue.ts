@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { ignoreFailure } from "../connection/lost_session.ts";
 import { failureOf, isFinal } from "../core/failures.ts";
 import { host, type Timer } from "../core/host.ts";
 import type { Call, Client, Duration, Entry } from "../types.ts";
@@ -103,7 +104,7 @@ export class LockQueue {
     const key = this.#key;
     this.#key = undefined;
     host.clearTimeout(this.#timer);
-    if (key) await this.#db.delete(key, { timeout: `${this.#ttlMs}ms` }).catch(() => {});
+    if (key) await this.#db.delete(key, { timeout: `${this.#ttlMs}ms` }).catch(ignoreFailure);
   }
 
   #refuse(error: unknown): undefined {

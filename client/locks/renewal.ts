@@ -183,7 +183,8 @@ export class Renewal implements Holding {
     try {
       // Short attempts, so that a frozen node leaves time for the others.
       const attemptMsMax = Math.max(attemptMsMin, this.#options.ttlMs / 10, 2 * this.#latencyMs);
-      await this.#options.renew({ endsAt: now() + this.#leftMs, attemptMsMax, lane: "none" });
+      const endsAt = now() + this.#leftMs;
+      await this.#options.renew({ endsAt, attemptMsMax, lane: "none", isBackground: true });
       this.#since = sent;
       this.#latencyMs = elapsedMs(sent);
       this.#stalledMs = 0;

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignoreFailure } from "../connection/lost_session.ts";
 import { withChecks } from "../arguments/checked_calls.ts";
 import { queueSignatures } from "../arguments/signatures.ts";
 import { checkedJobId, checkedQueueName } from "../core/identifiers.ts";
@@ -48,7 +49,7 @@ export function queueOf(
     connection.during(async () => await call());
   // If this fails too, the lease expires.
   const giveUp = ({ id }: LeasedItem, error: unknown) =>
-    requests.release(id, { reason: reasonOf(error) }).catch(() => {});
+    requests.release(id, { reason: reasonOf(error) }).catch(ignoreFailure);
   const take = async (options: Taking & { readonly limit?: number }) => {
     const { limit, lease, wait, signal, timeout } = options;
     const { items } = await requests.take(limit ?? 1, { lease, wait, signal, timeout });

@@ -11,6 +11,7 @@
  *
  * @module
  */
+import { ignoreFailure } from "../connection/lost_session.ts";
 import { withChecks } from "../arguments/checked_calls.ts";
 import { jobSignatures } from "../arguments/signatures.ts";
 import type { Timed } from "../connection/connection.ts";
@@ -139,7 +140,7 @@ export class JobRun implements DeliveryObserver {
         const { kind, remedy } = failureOf(error);
         if (kind !== "diskFull" && kind !== "quota") unsettled.add(this);
         // Unlike a refused batch, a refused extension makes the server reclaim space.
-        else if (!this.#release && !stopping.aborted) await this.#extend({}).catch(() => {});
+        else if (!this.#release && !stopping.aborted) await this.#extend({}).catch(ignoreFailure);
         // A refusal of access has not had its timeout yet, so a stop waits for that.
         const ending = remedy === "access" ? calls.connection.closing.signal : stopping;
         await sleep(settlePauseMs, ending).catch(() => {});

@@ -435,6 +435,33 @@ class Roles(unittest.TestCase):
 
         run(check())
 
+    def test_one_call_reports_responses_of_two_sites(self):
+        for other in ("aaaa", "bbbb"):
+            missing = {"results": [{"status": 404, "code": "key_not_found"}]}
+            headers = {"ankylo-session": "1" * 16 + other}
+            reply = httpx.Response(200, json=missing, headers=headers)
+            transport = httpx.MockTransport(lambda _, reply=reply: reply)
+            db = ankylo.Client("http://test", session="1" * 16 + "aaaa", transport=transport)
+            self.assertEqual(db.get("k", 7), 7)
+            if other != "aaaa":
+                self.assertRaises(ankylo.GoneError, db.get, "k")
+            self.assertEqual(db.get("k", 7), 7)
+
+    def test_a_cleanup_leaves_the_refusal_of_a_session_to_the_next_call(self):
+        def handle(request):
+            if request.method == "DELETE":
+                problem = {"code": "version_abandoned", "header": "Ankylo-Session"}
+                return httpx.Response(410, json=problem)
+            results = [{"status": 404, "code": "key_not_found"}]
+            lease = {"id": "1", "lease": "1", "ttl": "1h", "ttlMs": 3_600_000}
+            return httpx.Response(200, json={"results": results, **lease})
+
+        db = ankylo.Client("http://test", transport=httpx.MockTransport(handle))
+        with db.lease(3600):
+            self.assertEqual(db.get("k", 7), 7)
+        self.assertRaises(ankylo.GoneError, db.get, "k")
+        self.assertEqual(db.get("k", 7), 7)
+
     def test_one_call_reports_a_restore_to_before_the_session(self):
         def handle(request):
             if request.headers["ankylo-session"] != VERSION:

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from .._version import __version__
 from .clock import Instant, backoff, jitter, now
-from .connection import NO_SESSION, Connection, Lane
+from .connection import Connection, Lane
 from .errors import AnkyloError, InvalidError, UnavailableError, UnknownOutcomeError
 from .failures import classified, error_of, is_cluster_problem, kind_of, timed_out, traits_of
 from .late_responses import LateResponses
@@ -32,6 +32,13 @@ _RETRY_WINDOW_SECONDS = 300
 _RETRY_SECONDS_MIN = 0.1
 # The node gives up before the client does, so that it can report that nothing was applied.
 _SERVER_SHARE = 0.8
+_SESSION_LOST = {
+    "status": 410,
+    "code": "version_abandoned",
+    "header": "Ankylo-Session",
+    "detail": "The session has ended: the client has reached another site or a restored cluster, "
+    "which may lack its writes",
+}
 
 
 @dataclass
@@ -129,6 +136,10 @@ class Call:
         self._slots: Semaphore | None = None
 
     async def run(self) -> Any:
+        is_background = self._limits.lane in ("none", "renewals") or self._limits.is_cleanup
+        if self._connection.is_loss_unreported and not is_background:
+            self._connection.is_loss_unreported = False
+            raise self._connection.end_session(error_of(_SESSION_LOST))
         slots = self._connection.lanes().get(self._limits.lane)
         if slots and not await slots.acquire(self._limits.deadline - now() - _RETRY_SECONDS_MIN):
             raise timed_out("The request timed out behind the client's earlier ones")
@@ -323,10 +334,6 @@ class Call:
     def _result_of(self, response: Response, content: bytes) -> Any:
         request, status, body = self._request, response.status, _object_in(content)
         if status >= 300:
-            # One call reports that the session is from before a restore, or from another site.
-            is_refused = body.get("header") == "Ankylo-Session"
-            if is_refused and not (self._write and self._write.is_stranded):
-                self._connection.session = NO_SESSION
             problem = {**body, "status": status}
             if status < 400 and "location" in response.headers:
                 target = response.headers["location"].partition("?")[0]
@@ -335,7 +342,12 @@ class Call:
                 delay = response.headers.get("retry-after", "")
                 problem["retryAfter"] = int(delay) if delay.isdecimal() else 0
             is_from_cluster = is_cluster_problem(response.headers.get("content-type", ""), body)
-            raise error_of(problem, is_write=request.is_write, is_from_cluster=is_from_cluster)
+            error = error_of(problem, is_write=request.is_write, is_from_cluster=is_from_cluster)
+            # One call reports that the session is from before a restore, or from another site.
+            is_refused = body.get("header") == "Ankylo-Session"
+            if is_refused and not (self._write and self._write.is_stranded):
+                raise self._connection.end_session(error)
+            raise error
         if status == 204 and request.expects == "items":
             return {"items": []}
         if request.expects not in body:

@@ -5,12 +5,11 @@ blocking client, Ctrl-C and gevent's timeouts are cancellations.
 """
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 
 from .call import Limits
 from .clock import now
 from .connection import Connection
-from .errors import AnkyloError
+from .errors import ignoring_failure
 
 # A cancelled caller waits this long, so that it normally finds everything released.
 _CALLER_SECONDS = 0.5
@@ -28,7 +27,7 @@ async def clean_up(
     async def run() -> None:
         limits = Limits(now() + seconds, lane="leases", is_cleanup=True)
         for step in steps:
-            with suppress(AnkyloError):
+            with ignoring_failure():
                 await step(limits)
 
     await connection.runtime.wait(_CALLER_SECONDS, connection.start_cleanup(run))

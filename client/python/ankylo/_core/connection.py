@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Literal, Protocol
 
 from .clock import Duration, now, seconds
-from .errors import DeniedError, InvalidError
+from .errors import AnkyloError, DeniedError, InvalidError, on_ignored
 from .failures import classified
 from .processes import per_process
 from .retry_scope import KnownScope
@@ -45,6 +45,8 @@ class Connection:
         self.timeout = seconds(timeout, 0.001)
         self.primary_only = len(self.urls) > 1
         self.session = NO_SESSION
+        # Whether a session has ended, and no call has reported that yet.
+        self.is_loss_unreported = False
         self.lanes = per_process(
             lambda: {lane: Semaphore(runtime, size) for lane, size in _IN_FLIGHT_COUNTS_MAX.items()}
         )
@@ -66,9 +68,19 @@ class Connection:
             self.url = self.urls[(self.urls.index(url) + 1) % len(self.urls)]
 
     def saw(self, version: str) -> None:
-        if version > self.session:
+        if version and version != self.session:
             with self._mutex():
-                self.session = max(self.session, version)
+                # The last four digits name a site. None is known to have what two have shown.
+                if len({version[16:], self.session[16:]} - {"0000"}) > 1:
+                    self.session, self.is_loss_unreported = version, True
+                else:
+                    self.session = max(self.session, version)
+
+    def end_session(self, refusal: AnkyloError) -> AnkyloError:
+        """Start a new session, and return the failure that reports the end of the old one."""
+        self.session = NO_SESSION
+        on_ignored[refusal] = lambda: setattr(self, "is_loss_unreported", True)
+        return refusal
 
     def start_cleanup(self, work: Callable[[], Awaitable[None]]) -> Event:
         """Start bounded work that `close` waits for, and return the event of its end."""

@@ -1,6 +1,9 @@
 """The exceptions, one for each error code."""
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, ClassVar
+from weakref import WeakKeyDictionary
 
 
 class AnkyloError(Exception):
@@ -61,3 +64,21 @@ class UnknownOutcomeError(AnkyloError, code="unknown"):
 
 class ServerError(AnkyloError, code="failed"):
     """The server is at fault."""
+
+
+# For a failure that has ended a session, the function that leaves its report to the next call.
+on_ignored: WeakKeyDictionary[AnkyloError, Callable[[], None]] = WeakKeyDictionary()
+
+
+def ignore_failure(error: AnkyloError) -> None:
+    """Drop a failure that the program never sees. If it ended the session, a later call says so."""
+    if defer := on_ignored.get(error):
+        defer()
+
+
+@contextmanager
+def ignoring_failure() -> Iterator[None]:
+    try:
+        yield
+    except AnkyloError as error:
+        ignore_failure(error)

@@ -1,7 +1,6 @@
 """Leases, which tie keys to the life of a process."""
 
 from collections.abc import Generator
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -9,7 +8,7 @@ from .call import Limits, Request, send
 from .cleanup import clean_up, is_cancellation
 from .clock import Duration, Instant, seconds, seconds_or_forever
 from .connection import Connection
-from .errors import AnkyloError, GoneError
+from .errors import GoneError, ignoring_failure
 from .failures import has_code
 from .processes import Forked
 from .renewal import Holding, Renewal
@@ -63,7 +62,7 @@ class Lease(Holding):
             await self._abandon()
         else:
             # If this fails, the lease expires.
-            with suppress(AnkyloError):
+            with ignoring_failure():
                 await self.revoke()
 
     async def revoke(self) -> None:

@@ -2,14 +2,21 @@
 
 import re
 import secrets
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from functools import partial
 
 from .call import Limits, Request, batch_write, send
 from .cleanup import clean_up, is_cancellation
 from .clock import Duration, Instant, backoff, now, seconds, seconds_or_forever
 from .connection import Connection
-from .errors import AnkyloError, ConflictError, GoneError, InvalidError
+from .errors import (
+    AnkyloError,
+    ConflictError,
+    GoneError,
+    InvalidError,
+    ignore_failure,
+    ignoring_failure,
+)
 from .failures import FaultTolerance, has_code, kind_of
 from .processes import Forked, per_process
 from .ranges import Query
@@ -67,7 +74,7 @@ class _Waiters:
         ticket = int(last.key[len(self._prefix) :][:10]) + 1 if last else 1
         self.place = f"{self._prefix}{ticket:010}-{secrets.token_hex(8)}"
         # A place that is refused, or expires during an outage, comes back with the next renewal.
-        with suppress(AnkyloError):
+        with ignoring_failure():
             await self._write(Limits(now() + _PLACE_TTL))
         self._renewal.start()
 
@@ -75,7 +82,7 @@ class _Waiters:
         """Give up the place. If that fails, it expires."""
         self._renewal.stop()
         if self.place:
-            with suppress(AnkyloError):
+            with ignoring_failure():
                 # Once it is repeated, the write cannot arrive after the deletion.
                 if writing := self._writing:
                     await send(self._connection, writing, limits)
@@ -89,7 +96,8 @@ class _Waiters:
             while changes := await watch.get(max(0, deadline - now())):
                 if changes[0].type != "set":
                     return
-        except AnkyloError:
+        except AnkyloError as error:
+            ignore_failure(error)
             await self._connection.runtime.wait(backoff())
         finally:
             await watch.close()
@@ -138,9 +146,10 @@ class Lock(Holding):
     async def __aexit__(self, _: object, error: BaseException | None, *__: object) -> None:
         try:
             await self._release(is_cancelled=is_cancellation(error))
-        except AnkyloError:
+        except AnkyloError as failure:
             if error is None:
                 raise
+            ignore_failure(failure)
 
     async def acquire(self, *, blocking: bool = True) -> bool:
         """Take the lock. Return False if it is still held after `wait`, or now if not blocking."""
@@ -185,6 +194,7 @@ class Lock(Holding):
             if not is_cancelled:
                 await delete()
         except AnkyloError as error:
+            ignore_failure(error)
             # Otherwise the work was protected to its end, and the lock expires by itself.
             if loss or (has_code(error, "lock_lost") and renewal.remaining() > 0):
                 message = f"{self.key} was lost before its release"
