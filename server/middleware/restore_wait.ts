@@ -16,10 +16,11 @@ const pollMs = 20;
 export async function whenRestoreKnown(exchange: Exchange): Promise<void> {
   const { database, clock, closing } = exchange.context;
   const query = new URLSearchParams(exchange.query);
-  // The replica that serves a stale read checks its session, and needs no leader.
+  // The replica that serves a stale read checks the version of its session, but not the site.
   const isStaleRead = exchange.request.method === "GET" &&
     (query.get("consistency") ?? "linearizable") !== "linearizable";
-  const session = isStaleRead ? null : exchange.header("ankylo-session");
+  const given = exchange.header("ankylo-session");
+  const session = isStaleRead && given?.endsWith("0000") ? null : given;
   if (session === null && !query.has("cursor")) return;
   while (database.isRestoreUnknown === true) {
     if (closing.aborted || clock.monotonicMs() + pollMs >= exchange.deadlineMs) {

@@ -17,6 +17,7 @@
 import { Packr } from "npm:msgpackr@2.1.3/index-no-eval";
 import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { type Clock, type Reservation, type Timer } from "../../storage/env/mod.ts";
+import type { LinkedSite } from "../shard/conflicts/site.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { resharding, toCallError } from "../shard/model/failures.ts";
@@ -41,6 +42,8 @@ export interface HolderAnswer<Answer> {
   readonly closedVersion: number;
   /** Set only in a restored cluster. */
   readonly abandoned?: AbandonedSpan;
+  /** Set once the cluster has had a link. */
+  readonly site?: LinkedSite;
   /** Set if the shard was ever fenced. */
   readonly stage?: FenceStage;
   readonly answer: Answer;
@@ -227,11 +230,12 @@ export class HolderCalls {
       if (shard === undefined) throw resharding();
       const before = fenceStageOf(shard.replica);
       const answer = await kind.answer(question, { shard, clock, deadlineMs, onStep });
-      const { closedVersion, abandoned } = shard.replica;
+      const { closedVersion, abandoned, site } = shard.replica;
       const stage = fenceStageOf(shard.replica);
       // It may have read at a version that it had closed behind the fence.
       if (stage?.phase === "following" && precedes(before, stage)) throw resharding();
-      return { closedVersion, ...abandoned && { abandoned }, ...stage && { stage }, answer };
+      const known = { ...abandoned && { abandoned }, ...site && { site }, ...stage && { stage } };
+      return { closedVersion, ...known, answer };
     } catch (error) {
       throw toCallError(error);
     } finally {

@@ -71,6 +71,8 @@ export class PlacedShard implements KnownGroup {
   #local: RoutedShard | undefined;
   #closedVersion: number;
   #abandoned: AbandonedSpan | undefined;
+  /** The newest that a replica on another node has shown. */
+  #site: LinkedSite | undefined;
   #stage: FenceStage | undefined;
   /** The newest report of a leader, and that leader while it is one. */
   #told: { readonly report: ShardReport; readonly leaderId: NodeId | undefined } | undefined;
@@ -157,7 +159,7 @@ export class PlacedShard implements KnownGroup {
   }
 
   get site(): LinkedSite | undefined {
-    return newerSite(this.#local?.replica.site, this.#told?.report.site);
+    return newerSite(this.#local?.replica.site, this.#site);
   }
 
   get abandoned(): AbandonedSpan | undefined {
@@ -246,6 +248,7 @@ export class PlacedShard implements KnownGroup {
     if (report !== undefined) {
       this.#noteClosed(report.closedVersion, report.stage);
       this.noteAbandoned(report.abandoned);
+      this.#site = newerSite(this.#site, report.site);
       this.#firstToldVersion ??= report.closedVersion;
       if (report.term < (told?.report.term ?? 0)) return;
       this.#told = { report, leaderId: nodeId };
@@ -335,6 +338,7 @@ export class PlacedShard implements KnownGroup {
     if (this.#isGone && options.nodeId === undefined) throw resharding();
     if (!this.#noteClosed(told.closedVersion, told.stage)) throw resharding();
     this.noteAbandoned(told.abandoned);
+    this.#site = newerSite(this.#site, told.site);
     checkKept(this.#abandoned, staleReadSessionOf(options));
     return told.answer;
   }

@@ -1,5 +1,6 @@
 import { deepEqual, equal, notEqual, ok, rejects } from "node:assert/strict";
 import { connect } from "../../../client/mod.ts";
+import { PlacedShard } from "../../../sharding/router/placed_shard.ts";
 import { decodeMessage, encodeMessage } from "../../../server/links/message.ts";
 import { application } from "../../support/server/application.ts";
 import { harness } from "../../support/server/harness.ts";
@@ -31,12 +32,25 @@ async function refuses(all: LinkedClusters, site: string, session: string): Prom
   return response.status === 410;
 }
 
-const shapes = { whole: {}, placed: { nodeCount: 3, shardCount: 1, replicaCount: 1 } };
+/** Leaves each shard of a site one replica, so that a node has none. */
+async function place(all: LinkedClusters, name: string): Promise<void> {
+  const site = all.site(name);
+  await all.clock.sleep(5_000);
+  const outcome = await site.node.cluster.run({ kind: "rebalance", replicaCount: 1 }, site.soon);
+  ok(outcome.isDone, JSON.stringify(outcome));
+  await all.until("each shard has one replica", async () => {
+    const shards = await site.node.cluster.shards(site.soon);
+    return shards.every(({ replicas }) => replicas.length === 1 && replicas[0].move === undefined);
+  });
+}
+
+const shapes = { whole: {}, placed: { nodeCount: 3, shardCount: 2, replicaCount: 1 } };
 
 for (const [name, shape] of Object.entries(shapes)) {
   // Guarantee: CON-5
   Deno.test(`every node of a linked site refuses the session of another [${name}]`, async () => {
     await using all = await LinkedClusters.open({ a: shape, b: shape });
+    if (name === "placed") await Promise.all([place(all, "a"), place(all, "b")]);
     await all.link("a", "b");
     await all.settled();
     await all.clock.sleep(5_000);
@@ -164,4 +178,33 @@ Deno.test("the IDs of a watch are sessions only for a request with one", async (
   };
   deepEqual(await idsWith({}), [before.versionstamp, versionstamp]);
   deepEqual(await idsWith({ "ankylo-session": session }), [before.session, session]);
+});
+
+Deno.test("a node without replicas checks and tags sessions before a leader reports", async () => {
+  await using all = await LinkedClusters.open({ a: shapes.placed, b: {} });
+  await place(all, "a");
+  await all.link("a", "b");
+  await all.settled();
+  await all.clock.sleep(5_000);
+  all.cut("a", "b");
+  const a = all.site("a");
+  const foreign = await write(all, "b");
+  const own = await write(all, "a");
+  const { hear } = PlacedShard.prototype;
+  using patch = new DisposableStack();
+  patch.defer(() => void (PlacedShard.prototype.hear = hear));
+  PlacedShard.prototype.hear = () => {};
+  const results = new Set<string>();
+  for (const name of [...a.nodes.keys()]) {
+    for (const one of [own, foreign]) {
+      await a.stop([name]);
+      await a.start([name]);
+      const headers = { "ankylo-session": one.session };
+      const response = await fetchersOf(all, "a")[2](`${url}?consistency=eventual`, { headers });
+      await response.text();
+      const tag = response.ok ? response.headers.get("ankylo-session")?.slice(16) : "";
+      results.add(`${one === own ? "own" : "foreign"} ${response.status} ${tag}`.trim());
+    }
+  }
+  deepEqual([...results].sort(), ["foreign 410", `own 200 ${own.session.slice(16)}`]);
 });
