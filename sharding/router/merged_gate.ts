@@ -19,11 +19,12 @@
  * @module
  */
 import { buggify, type Clock, coverageMark } from "../../storage/env/mod.ts";
-import { largestHorizon } from "../../storage/mod.ts";
+import { horizonOver, largestHorizon } from "../../storage/mod.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
 import { checkKept, isAbandoned } from "../shard/model/abandoned_span.ts";
 import { untilDeadline } from "../shard/model/deadline_timers.ts";
 import { answerMsMax, checkDeadline, unanswered } from "../shard/model/failures.ts";
+import { treeRange } from "../shard/model/key_codec.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
 import {
   checkGiven,
@@ -63,6 +64,10 @@ interface Gathering {
 const queuedShardCountMin = 32;
 /** Bounds that wait, since a transaction or an election can hold up a closing. */
 const queuedMsMax = 50;
+/** Retention rules keep a second of history. After a shorter wait, a read saves the merging of their horizons. */
+const slowClosingMsMin = 100;
+/** A caller may read less than it names, so a rule beside a shard that is always slow must not fail it. */
+const ruleRedrawCountMax = 2;
 
 /** The gates of several shards as one. */
 export class MergedGate {
@@ -124,7 +129,7 @@ export class MergedGate {
   }
 
   /** Has the shards of some keys close a new version of the oracle. */
-  async #shared(options: GateOptions): Promise<number> {
+  async #shared(options: GateOptions, redrawCount = 0): Promise<number> {
     const { gates, replica, clock } = this.#config;
     const { deadlineMs, freshness } = options;
     const shards = this.#shardsOf(options);
@@ -141,10 +146,12 @@ export class MergedGate {
       },
     );
     // If a transaction has held it up for long, VACUUM may have passed it.
-    if (version < replica.watermark) {
+    const checksRules = redrawCount < ruleRedrawCountMax &&
+      clock.monotonicMs() - startMs >= slowClosingMsMin;
+    if (version < replica.watermark || (checksRules && this.#isBelowHorizon(version, options))) {
       coverageMark("shared version vacuumed before its read");
       checkDeadline(clock.monotonicMs(), deadlineMs);
-      return this.#shared(options);
+      return this.#shared(options, redrawCount + 1);
     }
     // A node without shards may have learned of a restore only now.
     checkKept(replica.abandoned, staleReadSessionOf(options));
@@ -152,6 +159,13 @@ export class MergedGate {
     if (version >= sessionVersion) return version;
     await this.reach(sessionVersion, options);
     return sessionVersion;
+  }
+
+  #isBelowHorizon(version: number, { keys, range = {} }: GateOptions): boolean {
+    const { horizons } = this.#config.replica;
+    const ranges = keys?.map((key) => ({ start: key, end: `${key}\0` })) ?? [range];
+    return ranges.map(treeRange)
+      .some(({ start, end }) => version < horizonOver(horizons, start, end));
   }
 
   /** Returns a new version that some shards have closed, by one call to the oracle's node if that succeeds. */

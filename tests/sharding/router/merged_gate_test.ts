@@ -1,6 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { MergedGate } from "../../../sharding/router/merged_gate.ts";
-import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
+import type { ReadScope } from "../../../sharding/shard/api/database.ts";
+import { prefixRange, treeKeyOf } from "../../../sharding/shard/model/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { noHorizons } from "../../../storage/mod.ts";
 import { ManualClock } from "../../support/manual_clock.ts";
@@ -135,6 +136,34 @@ Deno.test("MergedGate takes another version if VACUUM has passed the first befor
   const { gate, replica } = open();
   replica.watermark = 43;
   equal(await gate.version(soon), 43);
+});
+
+Deno.test("MergedGate takes another version if a retention rule of the read's keys has passed the first", async () => {
+  /** Returns how many versions a read draws if its first closings outlast the rule of `m/`. */
+  const drawCount = async (scope: ReadScope, slowCount = 1): Promise<number> => {
+    const { gate, gates, replica, oracle, clock } = open();
+    for (const one of gates) {
+      one.reach = (version) => {
+        if (version > 40 + slowCount) return Promise.resolve();
+        clock.advance(2_000);
+        const rule = { prefix: treeKeyOf("m/"), retentionMicros: 0, version: version + 1 };
+        replica.horizons = {
+          ...noHorizons,
+          rules: [{ ...rule, versionCount: 0, isRetired: false }],
+        };
+        return Promise.resolve();
+      };
+    }
+    equal(await gate.version({ deadlineMs: 60_000, ...scope }), oracle.known);
+    return oracle.known - 40;
+  };
+  equal(await drawCount({ range: prefixRange("a/") }), 1);
+  equal(await drawCount({ keys: ["a", "z"] }), 1);
+  equal(await drawCount({ range: prefixRange("m/") }), 2);
+  equal(await drawCount({ keys: ["a", "m/1"] }), 2);
+  equal(await drawCount({}), 2);
+  // Its caller may not read the rule's keys, so a shard that is always slow must not fail it.
+  equal(await drawCount({}, Infinity), 3);
 });
 
 Deno.test("MergedGate takes the version of one call only if all shards of the read have closed it", async () => {
