@@ -71,8 +71,8 @@ export class NodeServingGate implements ServingGate {
     return this.#config.machine.state.standby?.demotion?.version;
   }
 
-  get finalizedAtMicros(): number | undefined {
-    return this.#config.machine.state.finalizedAtMicros;
+  get legacyRecordsAtMicros(): number | undefined {
+    return this.#config.machine.state.legacyRecordsAtMicros;
   }
 
   get isRestoreUnknown(): boolean {

@@ -152,8 +152,9 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   get hasLegacyBatches(): boolean {
-    const { mark, serving: { finalizedAtMicros = -Infinity } } = this.#config;
-    return (mark?.version ?? 20) < 20 || this.versionNow < finalizedAtMicros + legacyRetryMicros;
+    const { mark, serving: { legacyRecordsAtMicros = -Infinity } } = this.#config;
+    return (mark?.version ?? 20) < 20 || this.isStill ||
+      this.versionNow < legacyRecordsAtMicros + legacyRetryMicros;
   }
 
   get retryScope(): Database["retryScope"] {
@@ -329,7 +330,7 @@ export class LocalDatabase implements Database, ShardReader {
   hasResults(
     operations: readonly NumberedOperation[],
     { deadlineMs }: { readonly deadlineMs: number },
-  ): Promise<readonly boolean[]> {
+  ): Promise<readonly (boolean | undefined)[]> {
     return hasResults(operations, this.#numberingRecords(deadlineMs));
   }
 

@@ -37,6 +37,8 @@ const unavailable: BatchOperationResult = {
   kind: "failed",
   error: new RequestError("no_leader", "Cannot look up earlier attempts; retry the batch"),
 };
+/** An unavailable shard must leave time for the operations on the others. */
+const firstTimeShare = 1 / 4;
 const declarationCountAtOnce = 128;
 const durationNames = ["ttl", "window", "delay", "backoff"];
 const barePattern = /^\d+(?:\.\d+)?$/;
@@ -51,17 +53,41 @@ export async function runNumbered(
   exchange: Exchange,
   batch: KeyedBatch,
 ): Promise<{ readonly asked: Asked; readonly results: readonly BatchOperationResult[] }> {
-  const { clock, database } = exchange.context;
+  const { request } = batch;
   const accepted = [...batch.given.keys()].filter((at) => isOperation(batch.given[at]));
   if (accepted.length === 0) return { asked: batch.asked, results: [] };
-  // One unavailable shard must leave time for the operations on the others.
-  const deadlineMs = (clock.monotonicMs() + exchange.deadlineMs) / 2;
-  const records = new LegacyRecords(exchange, { request: batch.request, deadlineMs });
+  const records = new LegacyRecords(exchange, { request, timeShare: firstTimeShare });
   if (!batch.given.some(mayBeRefused) && await needsNoSurvey(exchange, { batch, records })) {
-    const { asked, request } = batch;
+    const { asked } = batch;
     return { asked, results: await batch.run({ operations: asked.filter(isOperation), request }) };
   }
   const numberings = await numberingsOf(exchange, batch);
+  const results = new Map<number, BatchOperationResult>();
+  const run = { batch, numberings, asked: [...batch.asked], results };
+  await surveyAndRun(exchange, { ...run, records, accepted });
+  const rest = accepted.filter((at) => results.get(at) === unavailable);
+  if (rest.length > 0) {
+    const records = new LegacyRecords(exchange, { request, timeShare: 1 });
+    await surveyAndRun(exchange, { ...run, records, accepted: rest });
+  }
+  return { asked: run.asked, results: accepted.flatMap((at) => results.get(at) ?? []) };
+}
+
+/** One pass over some operations of a batch. */
+interface Pass {
+  readonly batch: KeyedBatch;
+  readonly numberings: readonly Numbering[];
+  readonly records: LegacyRecords;
+  /** The positions of the operations to run. */
+  readonly accepted: readonly number[];
+  /** The pass stores each operation as it has run, and its result. */
+  readonly asked: Asked[number][];
+  readonly results: Map<number, BatchOperationResult>;
+}
+
+async function surveyAndRun(exchange: Exchange, pass: Pass): Promise<void> {
+  const { database } = exchange.context;
+  const { batch, numberings, records, accepted, asked, results } = pass;
   const [byPosition, own] = numberings;
   const { keys, verdicts, isRetry, undeclared } = await surveyBatch(exchange, {
     batch,
@@ -74,6 +100,7 @@ export async function runNumbered(
   const groups = Map.groupBy(accepted, (at) => verdicts.get(at));
   await Promise.all(
     groups.entries().map(async ([verdict, places]) => {
+      if (verdict === "unavailable") return;
       if (verdict === "uncertain" || verdict === "position") {
         for (const at of places) chosen.set(at, verdict === "position" ? byPosition : verdict);
         return;
@@ -82,7 +109,7 @@ export async function runNumbered(
       const [current, ...legacy] = candidates.map((one) => places.map((at) => numbered(one, at)));
       const choices = await database.chooseNumberings(
         [current.filter((one) => one !== undefined), ...legacy],
-        { deadlineMs },
+        { deadlineMs: records.deadlineMs },
       );
       for (const [index, choice] of choices.entries()) {
         chosen.set(places[index], choice === undefined ? undefined : candidates[choice]);
@@ -100,8 +127,6 @@ export async function runNumbered(
     await Promise.all(undeclared.slice(start, start + declarationCountAtOnce).map(declare));
   }
 
-  const asked = [...batch.asked];
-  const results = new Map<number, BatchOperationResult>();
   for (const [numbering, places] of Map.groupBy(accepted, (at) => chosen.get(at))) {
     if (typeof numbering !== "object") {
       for (const at of places) results.set(at, numbering === "uncertain" ? uncertain : unavailable);
@@ -113,7 +138,8 @@ export async function runNumbered(
       positions: places.flatMap((at) => numbering.numbers.get(at) ?? []),
     });
     if (!isRetry && places[0] === accepted[0] && found.every(isMismatch)) {
-      return { asked, results: accepted.map(() => found[0]) };
+      for (const at of accepted) results.set(at, found[0]);
+      return;
     }
     // A marker shows that the key has another numbering, so its other results may be those of neighbors.
     const marked = new Set(
@@ -123,7 +149,6 @@ export async function runNumbered(
       results.set(at, marked.has(keys[at]) ? uncertain : found[index]);
     }
   }
-  return { asked, results: accepted.flatMap((at) => results.get(at) ?? []) };
 }
 
 function numbered(

@@ -33,36 +33,73 @@ export interface Attempt {
   readonly searchedCount: number;
 }
 
+/** The position of an item, and the key of its record. */
+interface Item {
+  readonly at: number;
+  readonly key: string;
+}
+
+/** For each lookup, whether it has found a record; undefined if its shard is unavailable. */
+type Found = readonly (boolean | undefined)[];
+
 /** Lookups in one step of a search. */
 const stepLength = 32;
 /** A number without a record costs one lookup for each later item. */
 const gapCountMax = 32;
 
-/** The idempotency records of one batch. One on an unavailable shard counts as missing. */
+/** The idempotency records of one batch. A key whose lookup has failed is not looked up again. */
 export class LegacyRecords {
-  readonly #database: Exchange["context"]["database"];
+  readonly #exchange: Exchange;
   readonly #request: RequestIdentity;
-  readonly #options: { readonly deadlineMs: number };
+  readonly #timeShare: number;
+  readonly #unavailable = new Set<string>();
 
+  /** @param timeShare The part of the request's remaining time that one step may wait for a shard. */
   constructor(
-    { context: { database } }: Exchange,
-    { request, deadlineMs }: { readonly request: RequestIdentity; readonly deadlineMs: number },
+    exchange: Exchange,
+    { request, timeShare }: { readonly request: RequestIdentity; readonly timeShare: number },
   ) {
-    this.#database = database;
+    this.#exchange = exchange;
     this.#request = request;
-    this.#options = { deadlineMs };
+    this.#timeShare = timeShare;
   }
 
-  /** Returns the scopes in which an attempt has run its first operation. */
-  async usedScopes(scopes: readonly Scope[]): Promise<Scope[]> {
+  /** The deadline of a step that starts now. */
+  get deadlineMs(): number {
+    const { deadlineMs, context: { clock } } = this.#exchange;
+    const nowMs = clock.monotonicMs();
+    return nowMs + (deadlineMs - nowMs) * this.#timeShare;
+  }
+
+  /** Returns whether a lookup beside a key has failed. */
+  isUnavailable(key: string): boolean {
+    return this.#unavailable.has(key);
+  }
+
+  /** Returns the scopes in which an attempt has run its first operation, or whose shard is unavailable. */
+  async possibleScopes(scopes: readonly Scope[]): Promise<Scope[]> {
     const found = await this.#has(scopes.map(({ firstKey: key, request }) => ({ key, request })));
-    return scopes.filter((_, at) => found[at]);
+    return scopes.filter((_, at) => found[at] !== false);
+  }
+
+  /** Finds all unavailable keys in one step, so that later steps do not each wait for some. */
+  async probe(keys: readonly string[]): Promise<void> {
+    await this.#has([...new Set(keys)].map((key) => ({ key, request: this.#request })));
+  }
+
+  /** Returns whether the item at a later position than the scope's first has a record, under any number. */
+  async hasRun({ first, request }: Scope, { key, at }: Item): Promise<boolean> {
+    const numbered = (_: unknown, step: number): NumberedOperation => ({
+      key,
+      request: requestOfOperation(request, step + 1),
+    });
+    return (await this.#has(Array.from({ length: at - first }, numbered))).includes(true);
   }
 
   /** Follows the numbers of an attempt. @param keys The key of each item's record in that scope. */
   async attemptIn({ first, request }: Scope, keys: readonly string[]): Promise<Attempt> {
     const numbers = new Map([[first, 0]]);
-    const has = (from: number, numberAt: (step: number) => number): Promise<readonly boolean[]> =>
+    const has = (from: number, numberAt: (step: number) => number): Promise<Found> =>
       this.#has(
         keys.slice(from, from + stepLength)
           .map((key, step) => ({ key, request: requestOfOperation(request, numberAt(step)) })),
@@ -70,7 +107,9 @@ export class LegacyRecords {
     let [at, number, gapCount] = [first + 1, 1, 0];
     while (at < keys.length && gapCount < gapCountMax) {
       const run = await has(at, (step) => number + step);
-      const length = run.includes(false) ? run.indexOf(false) : run.length;
+      // A record also confirms the numbers of the unavailable items before it.
+      const length =
+        (run.includes(false) ? run.slice(0, run.indexOf(false)) : run).lastIndexOf(true) + 1;
       for (let step = 0; step < length; step++) numbers.set(at++, number++);
       if (length === run.length) continue;
       // Either that item was refused, and a later one has its number, or the attempt did not run it.
@@ -88,7 +127,7 @@ export class LegacyRecords {
   }
 
   /** Returns for each key whether an attempt has declared that it numbers its operations by position. */
-  areDeclared(keys: readonly string[]): Promise<readonly boolean[]> {
+  areDeclared(keys: readonly string[]): Promise<Found> {
     return this.#has(keys.map((key) => ({ key, request: this.#declaration(0) })));
   }
 
@@ -100,8 +139,8 @@ export class LegacyRecords {
    */
   async declare(key: string, count = 0): Promise<boolean> {
     const checks = [{ key, version: null }];
-    const options = { ...this.#options, request: this.#declaration(count) };
-    const result = await this.#database
+    const options = { deadlineMs: this.deadlineMs, request: this.#declaration(count) };
+    const result = await this.#exchange.context.database
       .run({ kind: "transaction", checks, mutations: [], reads: [] }, options)
       .catch(ignore(ShardError));
     return result?.outcome !== "request_mismatch";
@@ -117,8 +156,13 @@ export class LegacyRecords {
     };
   }
 
-  #has(operations: readonly NumberedOperation[]): Promise<readonly boolean[]> {
-    if (operations.length === 0) return Promise.resolve([]);
-    return this.#database.hasResults(operations, this.#options);
+  async #has(operations: readonly NumberedOperation[]): Promise<Found> {
+    const { database } = this.#exchange.context;
+    const asked = operations.filter(({ key }) => !this.isUnavailable(key));
+    const options = { deadlineMs: this.deadlineMs };
+    const found = asked.length === 0 ? [] : await database.hasResults(asked, options);
+    const answers = new Map(asked.map((one, at) => [one, found[at]]));
+    for (const [{ key }, answer] of answers) if (answer === undefined) this.#unavailable.add(key);
+    return operations.map((one) => answers.get(one));
   }
 }

@@ -20,8 +20,8 @@ import {
 import type { LegacyRecords, Scope } from "./legacy_records.ts";
 import { parsedSizeOf } from "./mutations.ts";
 
-/** A numbering in which the operation has a record, the numbering by position, or that it must not run. */
-export type Verdict = Numbering | "position" | "uncertain";
+/** A numbering in which the operation has a record, the numbering by position, or why it must not run. */
+export type Verdict = Numbering | "position" | "uncertain" | "unavailable";
 
 /** What is known about a batch before it runs. */
 export interface Survey {
@@ -62,7 +62,7 @@ export async function needsNoSurvey(
   const keys = asked.map((one) => isOperation(one) ? one.key : "");
   const groups = new Set(keys).size === keys.length ? [] : placesByKey(keys);
   if (groups.some((places) => mayShift(places.map((at) => given[at])))) return false;
-  return (await records.usedScopes(await scopesOf(exchange, batch))).length === 0;
+  return (await records.possibleScopes(await scopesOf(exchange, batch))).length === 0;
 }
 
 /** Surveys a batch. It reads records only while the cluster may have some of protocol 19. */
@@ -84,18 +84,38 @@ export async function surveyBatch(exchange: Exchange, request: SurveyRequest): P
   }
 
   const recorded = new Set<number>();
+  const postponed = new Set<number>();
   let isOwn = true;
-  for (const scope of await records.usedScopes(await scopesOf(exchange, batch))) {
+  for (const scope of await records.possibleScopes(await scopesOf(exchange, batch, own))) {
     const asked = isSame(scope.request, batch.request)
       ? batch.asked
       : await batch.plan(scope.request);
     const scopeKeys = keysIn(asked);
+    await records.probe(scopeKeys);
+    const isHidden = (at: number): boolean => records.isUnavailable(scopeKeys[at]);
+    const inScope = [...keys.keys()].slice(scope.first);
+    for (const at of inScope) if (isHidden(at)) postponed.add(at);
+    if (isHidden(scope.first)) {
+      // If an attempt has accepted any other item, it has accepted the smallest.
+      const [at] = inScope.filter((at) => isAccepted(at) && !isHidden(at))
+        .sort((left, right) => sizeOf(batch.given[left]) - sizeOf(batch.given[right]));
+      if (at === undefined || !await records.hasRun(scope, { at, key: scopeKeys[at] })) continue;
+    }
     const { numbers, searchedCount } = await records.attemptIn(scope, scopeKeys);
+    let hiddenBytesMin = Infinity;
+    for (const at of inScope.toReversed()) {
+      const sizeBytes = sizeOf(batch.given[at]);
+      if (isHidden(at)) hiddenBytesMin = Math.min(hiddenBytesMin, sizeBytes);
+      // If the attempt has refused it, its new record would hide that of the unavailable item from the next search.
+      if (isAccepted(at) && !numbers.has(at) && sizeBytes > hiddenBytesMin) postponed.add(at);
+    }
+    if (inScope.some(isHidden)) {
+      for (let at = searchedCount; at < keys.length; at++) postponed.add(at);
+    }
     const found = await asPlannedThen({ asked, request: scope.request, numbers }, batch);
     let isForeign = false;
-    for (
-      const places of placesByKey(scopeKeys).filter((all) => all.some((at) => numbers.has(at)))
-    ) {
+    for (const places of placesByKey(scopeKeys)) {
+      if (isHidden(places[0]) || !places.some((at) => numbers.has(at))) continue;
       const verdict = await verdictOn(places, {
         ...request,
         found,
@@ -108,7 +128,9 @@ export async function surveyBatch(exchange: Exchange, request: SurveyRequest): P
         if (verdict !== undefined && verdicts.get(at) !== "uncertain") verdicts.set(at, verdict);
       }
     }
-    for (let at = searchedCount; isForeign && at < keys.length; at++) verdicts.set(at, "uncertain");
+    for (let at = searchedCount; isForeign && at < keys.length; at++) {
+      if (!postponed.has(at)) verdicts.set(at, "uncertain");
+    }
   }
   const groups = placesByKey(keys);
   if ([...verdicts.values()].includes("uncertain")) {
@@ -124,6 +146,7 @@ export async function surveyBatch(exchange: Exchange, request: SurveyRequest): P
     if (firstMoved < places.filter((at) => recorded.has(at)).length) continue;
     for (const at of places) verdicts.getOrInsert(at, "position");
   }
+  const isPostponed = (at: number): boolean => postponed.has(at) || records.isUnavailable(keys[at]);
   const shifting = groups.filter((places) =>
     !places.some((at) => verdicts.has(at)) && places.some(isAccepted) &&
     mayShift(places.map((at) => batch.given[at]))
@@ -131,6 +154,9 @@ export async function surveyBatch(exchange: Exchange, request: SurveyRequest): P
   const declared = await records.areDeclared(shifting.map(([at]) => keys[at]));
   for (const at of shifting.filter((_, index) => declared[index]).flat()) {
     verdicts.set(at, "position");
+  }
+  for (const at of groups.filter((places) => places.some(isPostponed)).flat()) {
+    verdicts.set(at, "unavailable");
   }
   const undeclared = shifting.filter((_, index) => !declared[index]).map((all) =>
     all.filter(isAccepted)
@@ -187,6 +213,7 @@ function explains(numbering: Numbering, places: readonly number[], found: Number
 async function scopesOf(
   exchange: Exchange,
   batch: KeyedBatch,
+  own?: Numbering,
 ): Promise<Scope[]> {
   const { given } = batch;
   const { clock } = exchange.context;
@@ -194,6 +221,9 @@ async function scopesOf(
   const scopes = new Map<string, Scope>();
   let smallestBytes = Infinity;
   for (const [first, one] of given.entries()) {
+    const isAlwaysRefused = one instanceof RequestError && one.code !== "value_too_large" &&
+      own?.numbers.has(first) === false;
+    if (isAlwaysRefused) continue;
     const sizeBytes = sizeOf(one);
     if (sizeBytes >= smallestBytes && smallestBytes < Infinity) continue;
     smallestBytes = sizeBytes;

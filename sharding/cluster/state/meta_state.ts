@@ -108,8 +108,11 @@ export interface MetaState extends RoleState {
   readonly features?: readonly string[];
   /** The cluster version (`cluster_version.ts`). Absent until this release has created or started the cluster. */
   readonly finalizedProtocol?: number;
-  /** When the cluster was raised to version 20. Absent if it has never had an earlier one. */
-  readonly finalizedAtMicros?: number;
+  /**
+   * When the cluster may last have got idempotency records of protocol 19: at its raise to version 20, or from another
+   * cluster. Absent below version 20.
+   */
+  readonly legacyRecordsAtMicros?: number;
   readonly nextSequence: number;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
@@ -379,7 +382,13 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     }
     case "retry_scope":
       // The proposal of an earlier worker may arrive after the promotion.
-      return done(roleOf(state).replays ? { ...state, retryScope: command.scope } : state);
+      if (!roleOf(state).replays) return done(state);
+      return done({
+        ...state,
+        retryScope: command.scope,
+        // A standby is upgraded before its primary.
+        ...withLegacyRecords(state.finalizedProtocol, atMicros),
+      });
     case "naming_key": {
       const isKept = state.namingKey !== undefined && !(command.isInherited && replays);
       return done({ ...state, namingKey: isKept ? state.namingKey : command.key });
@@ -502,9 +511,13 @@ function finalize(
   const finalized = {
     ...state,
     finalizedProtocol: protocol,
-    ...protocol === 20 && { finalizedAtMicros: atMicros },
+    ...withLegacyRecords(protocol, atMicros),
   };
   return done(withEvent(finalized, text("settings", "", reason), atMicros));
+}
+
+function withLegacyRecords(protocol: number | undefined, atMicros: number): Partial<MetaState> {
+  return protocol === 20 ? { legacyRecordsAtMicros: atMicros } : {};
 }
 
 function changeRole(state: MetaState, command: RoleCommand, atMicros: number): MetaApplied {
@@ -553,6 +566,7 @@ function create(
     nextNodeId,
     ...replicaCount !== undefined && { replicaCount },
     ...protocol !== undefined && { finalizedProtocol: protocol },
+    ...state.isRestored && withLegacyRecords(protocol, atMicros),
   };
   const names = members.map(({ name }) => name).join(", ");
   return done(withEvent(made, text("created", "", `with ${names}`), atMicros));

@@ -107,11 +107,11 @@ export interface Database extends RoleSource {
     numberings: Numberings,
     options: Pick<ReadOptions, "deadlineMs">,
   ): Promise<readonly (number | undefined)[]>;
-  /** Returns for each operation whether it has a recorded result; false if its shard is unavailable. */
+  /** Returns for each operation whether it has a recorded result; undefined if its shard is unavailable. */
   hasResults(
     operations: readonly NumberedOperation[],
     options: Pick<ReadOptions, "deadlineMs">,
-  ): Promise<readonly boolean[]>;
+  ): Promise<readonly (boolean | undefined)[]>;
   /**
    * Holds a snapshot.
    *

@@ -18,8 +18,8 @@ export interface ServingGate extends RoleSource {
   readonly retryScope: RetryScope | undefined;
   /** The version at which this standby ceased to be the primary, if it was one. */
   readonly demotionVersion: number | undefined;
-  /** When the cluster was raised to version 20, if it had an earlier one. */
-  readonly finalizedAtMicros?: number;
+  /** When the cluster may last have got idempotency records of protocol 19, once it has version 20. */
+  readonly legacyRecordsAtMicros?: number;
   /** True until the node knows which versions a restore or a promotion has discarded. */
   readonly isRestoreUnknown: boolean;
   /** Returns the error for a kind of request that the recorded role refuses. */

@@ -76,15 +76,21 @@ export async function chooseNumberings(
   return chosen;
 }
 
-/** Returns for each operation whether it has a recorded result; false if its shard is unavailable. */
+/** Returns for each operation whether it has a recorded result; undefined if its shard is unavailable. */
 export function hasResults(
   operations: readonly NumberedOperation[],
   source: NumberingRecords,
-): Promise<boolean[]> {
+): Promise<(boolean | undefined)[]> {
   const records = paced(source);
   return Promise.all(operations.map(async ({ key, request }) => {
-    const result = await records.recall(key, request).catch(ignore(ShardError));
-    return result !== undefined && !isMismatch(result);
+    try {
+      const result = await records.recall(key, request);
+      return result !== undefined && !isMismatch(result);
+    } catch (error) {
+      if (!(error instanceof ShardError)) throw error;
+      // The operation will get the same refusal.
+      return writeRefusals.includes(error.code) ? false : undefined;
+    }
   }));
 }
 

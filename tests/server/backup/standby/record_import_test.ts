@@ -223,6 +223,29 @@ withApplication("after a failover, a write in doubt gets its archived result or 
   equal(await app.connect().get("lost"), undefined);
 });
 
+// Guarantee: REQ-2
+for (const protocolVersion of [19, 20]) {
+  withApplication(
+    `a batch of a primary at version ${protocolVersion} keeps its results on a standby at version 20`,
+    { east: { protocolVersion } },
+    async (app, pair) => {
+      const add = { op: "add", key: "n", value: 1 };
+      // Version 19 does not count the refused operation.
+      const body = JSON.stringify({ operations: [{ op: "touch", key: "n" }, add, add] });
+      const send = async (site: Site): Promise<unknown[]> => {
+        const headers = { "content-type": "application/json", "idempotency-key": "batch" };
+        const init = { method: "POST", headers, body };
+        const response = await app.clients.fetch(`${urlsOf(site)[0]}/v1/batch`, init);
+        const { results } = await response.json();
+        return results.map(({ status, value }: Record<string, unknown>) => value ?? status);
+      };
+      deepEqual(await send(pair.east), [400, 1, 2]);
+      await pair.switchOver();
+      deepEqual(await send(pair.west), [400, 1, 2]);
+    },
+  );
+}
+
 withApplication("writes that are not in doubt follow a failover", {}, async (app, pair) => {
   const { east, west, sites } = pair;
   const connect = (): Client => app.clients.connect(urlsOf(east, west), { timeout: "1m" });

@@ -4,6 +4,7 @@ import type { Exchange } from "../../../../server/middleware/exchange.ts";
 import { type BatchOperation, type Database, ShardError } from "../../../../server/node/mod.ts";
 import { identityOfBatch } from "../../../../server/routes/keys/batch_identity.ts";
 import { readOperation } from "../../../../server/routes/keys/mutations.ts";
+import { LocalDatabase } from "../../../../sharding/shard/database_local.ts";
 import { runSteps, silentLogger } from "../../../../storage/env/mod.ts";
 import * as fc from "../../../support/fast_check.ts";
 import { application } from "../../../support/server/application.ts";
@@ -21,6 +22,8 @@ interface Attempt {
   readonly limit: number;
   /** The node stops after this many operations. */
   readonly runCount?: number;
+  /** The shard of this key does not respond, until a number of lookups have timed out. */
+  readonly outage?: { readonly key: string; readonly timeoutCount?: number };
 }
 
 /** One batch with an idempotency key, and nodes with different limits that share a database. */
@@ -53,15 +56,31 @@ class RetriedBatch {
   }
 
   /** Returns the status of each operation. */
-  async send({ limit, runCount = Infinity }: Attempt): Promise<number[]> {
+  async send({ limit, runCount = Infinity, outage }: Attempt): Promise<number[]> {
     const { node, clock } = this.#open;
+    let timeoutCount = outage?.timeoutCount ?? Infinity;
+    const isDown = (key: string): boolean =>
+      outage !== undefined && timeoutCount > 0 && key === `${this.#name}/${outage.key}`;
+    const noLeader = new ShardError("no_leader", "The shard has no leader");
     const batch: Database["batch"] = async (operations, options) => {
-      const some = operations.slice(0, Math.max(0, runCount));
+      const places = [...operations.keys()].slice(0, Math.max(0, runCount))
+        .filter((at) => !isDown(operations[at].key));
       runCount -= operations.length;
-      const positions = options.positions?.slice(0, some.length);
-      const results = await node.database.batch(some, { ...options, positions });
-      const error = new ShardError("outcome_unknown", "The node has stopped");
-      return operations.map((_, at) => results[at] ?? { kind: "failed", error });
+      const results = await node.database.batch(places.map((at) => operations[at]), {
+        ...options,
+        positions: places.map((at) => options.positions?.[at] ?? at),
+      });
+      const stopped = new ShardError("outcome_unknown", "The node has stopped");
+      return operations.map(({ key }, at) =>
+        results[places.indexOf(at)] ?? { kind: "failed", error: isDown(key) ? noLeader : stopped }
+      );
+    };
+    const local = node.database as LocalDatabase;
+    local.recordOf = async (key, options) => {
+      if (!isDown(key)) return await LocalDatabase.prototype.recordOf.call(local, key, options);
+      await clock.sleep(Math.max(0, options.deadlineMs - clock.monotonicMs()) + 2);
+      timeoutCount--;
+      throw noLeader;
     };
     const database = new Proxy(node.database, {
       get(target, name): unknown {
@@ -81,7 +100,11 @@ class RetriedBatch {
     });
     const response = await app.request("/v1/batch", {
       method: "POST",
-      headers: { "content-type": "application/json", "idempotency-key": this.#name },
+      headers: {
+        "content-type": "application/json",
+        "idempotency-key": this.#name,
+        ...outage && { "ankylo-timeout": "3s" },
+      },
       body: this.#body,
     });
     const { results } = await response.json();
@@ -116,7 +139,8 @@ class RetriedBatch {
     const statuses = await this.send(attempt);
     const counts = await this.counts();
     ok(
-      statuses.length > 0 && statuses.every((one) => [200, 413, 504].includes(one)),
+      statuses.length > 0 &&
+        statuses.every((one) => [200, 413, 504, attempt.outage && 503].includes(one)),
       `${statuses}`,
     );
     ok(
@@ -208,3 +232,52 @@ Deno.test("a partial attempt of release 0.6.0 is completed under its limit", () 
       }),
       { numRuns: 100 },
     )));
+
+/** Returns items such as `a400`: a key and a length. */
+function itemsOf(text: string): Item[] {
+  return text.split(" ").map((word) => ({ key: word[0], length: Number(word.slice(1)) }));
+}
+
+// Guarantee: AVL-4
+Deno.test("at version 19, an unavailable shard fails only its own operations of a first attempt", async (test) => {
+  const cases = [
+    ["a1 b400 c1", { key: "a" }, [503, 413, 200]],
+    ["a400 b1 c1", { key: "a" }, [413, 200, 200]],
+    ["a1 b400 c1 d1", { key: "c" }, [200, 413, 503, 200]],
+    ["a1 b400 c1", { key: "a", timeoutCount: 1 }, [200, 413, 200]],
+  ] as const;
+  await withCluster(19, async (open) => {
+    for (const [text, outage, statuses] of cases) {
+      await test.step(`${text}, ${JSON.stringify(outage)}`, async () => {
+        const batch = await RetriedBatch.create(open, itemsOf(text));
+        deepEqual(await batch.check({ limit: 300, outage }), statuses);
+        const completed = statuses.map((status) => status === 503 ? 200 : status);
+        deepEqual(await batch.check({ limit: 300 }), completed);
+      });
+    }
+  });
+});
+
+// Guarantee: REQ-2
+Deno.test("an unavailable shard does not hide an attempt of release 0.6.0 under another limit", async (test) => {
+  const cases = [
+    ["a1 b400 c1", undefined, [200, 200, 200]],
+    ["a1 b400 c1", { key: "a" }, [503, 200, 200]],
+    ["a400 b1 c1", { key: "b" }, [200, 503, 200]],
+    ["a1 b400 c1 d1", { key: "c" }, [200, 503, 503, 200]],
+    ["a1 b400 c1", { key: "c" }, [200, 503, 503]],
+    ["a1 b400 c1", { key: "c", timeoutCount: 1 }, [200, 200, 200]],
+    ["a1 b400 c1 d1", { key: "b" }, [200, 503, 200, 200]],
+  ] as const;
+  await withCluster(19, async (open) => {
+    for (const [text, outage, statuses] of cases) {
+      await test.step(`${text}, ${JSON.stringify(outage)}`, async () => {
+        const batch = await RetriedBatch.create(open, itemsOf(text));
+        await batch.sendToOldNode({ limit: 300 });
+        deepEqual(await batch.check({ limit: 500, outage }), statuses);
+        await batch.check({ limit: 500 });
+        deepEqual(await batch.counts(), statuses.map(() => 1));
+      });
+    }
+  });
+});
