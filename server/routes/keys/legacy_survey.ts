@@ -245,7 +245,8 @@ async function scopesOf(
 
 /** A refused item counts as the largest, since its size may be unknown. */
 function sizeOf(one: Given): number {
-  return one instanceof RequestError ? Infinity : parsedSizeOf(one);
+  if (one instanceof RequestError) return Infinity;
+  return (isEnqueue(one) ? one.storedSizeBytes : undefined) ?? parsedSizeOf(one);
 }
 
 function* namesOf({ body }: KeyedBatch): Steps<string[]> {

@@ -68,6 +68,8 @@ import { storeOf } from "./queue_store.ts";
 export interface Enqueue extends NewJob {
   readonly op: "enqueue";
   readonly key: string;
+  /** The size that counts towards `--value-size-max`. */
+  readonly storedSizeBytes?: number;
 }
 
 /** The acknowledgement of the item with a key. */
@@ -214,7 +216,9 @@ export function newJob(
   );
   admitCommand(exchange, { kind: "put", key: prefix, value: stored });
   const limit = exchange.context.config.valueSizeBytesMax;
-  if (stored.bytes.length <= limit) return job;
+  if (stored.bytes.length <= limit) {
+    return Object.assign(job, { storedSizeBytes: stored.bytes.length });
+  }
   const message = `Cannot store a job of ${stored.bytes.length} bytes, including its attempts ` +
     `and backoff: the limit is ${limit}`;
   throw new RequestError("value_too_large", `${message}; ${valueSizeAdvice}`, { limit });

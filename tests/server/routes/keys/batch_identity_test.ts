@@ -193,7 +193,12 @@ Deno.test(
   withOldRelease,
   () =>
     withRestarts(async (start) => {
-      const raised = batchesWithRefusals();
+      // The job's value is the smaller one, but its ID counts towards the limit.
+      const job = { op: "enqueue", queue: "r", value: "x".repeat(1_990), jobId: "j".repeat(100) };
+      const raised = [...batchesWithRefusals(), {
+        name: "job",
+        operations: [job, large("y", 2_001)],
+      }];
       const lowered = [
         { name: "lower", operations: [add("m"), large("n", 1_500), large("o"), add("p")] },
         { name: "lower first", operations: [large("r"), large("s", 1_500), add("t")] },
