@@ -9,7 +9,7 @@
  */
 import { getHeapStatistics } from "node:v8";
 import { type Clock, collectGarbage, collectYoungGarbage } from "../../storage/env/mod.ts";
-import type { MemoryPlan } from "../config/memory_plan.ts";
+import { type MemoryPlan, reservedBytesMax } from "../config/memory_plan.ts";
 
 const mebibyte = 1_048_576;
 /** Reading the resident size takes system calls, so a process far from its limit does it less often. */
@@ -25,9 +25,6 @@ const heapGrowthBytesMin = 96 * mebibyte;
 const heapGrowthFraction = 0.5;
 /** Exceeds the allocation limit of a heap of several hundred megabytes. */
 const ballastBytes = 1_024 * mebibyte;
-
-/** The memory of the largest transaction. More is reserved by several requests, which do not allocate at once. */
-const reservedBytesMax = 128 * mebibyte;
 
 /** Part of the allowed growth that may survive a collection of the young generation. */
 const survivingRatioMax = 0.9;

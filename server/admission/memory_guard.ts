@@ -13,8 +13,13 @@
  *
  * @module
  */
-import { collectGarbage, countBuffer, hasJustCollected } from "../../storage/env/mod.ts";
-import { type MemoryPlan, memoryPlan } from "../config/memory_plan.ts";
+import {
+  type Clock,
+  collectGarbage,
+  countBuffer,
+  hasJustCollected,
+} from "../../storage/env/mod.ts";
+import { type MemoryPlan, memoryPlan, reservedBytesMax } from "../config/memory_plan.ts";
 
 const refuseAfterMs = 2_000;
 const dropAfterMs = 15_000;
@@ -30,6 +35,11 @@ const stepRatio = 0.005;
 const sampleMs = 100;
 /** Memory that has been charged becomes resident within this time. */
 const settleMs = 1_000;
+
+/** The part of its reservation by which a large write raises the resident size. */
+const allocatedRatio = 0.75;
+/** Pages of the executable that the resident size has beyond `stop`, and that the kernel reclaims before it kills. */
+const executableBytes = 32 * 1_048_576;
 
 /** The limit, and whether the process is near it. */
 export interface MemoryStatus {
@@ -103,11 +113,27 @@ export class MemoryGuard {
     return this.#sampledAtMs - this.#largeBodyAtMs < largeValuesMs;
   }
 
-  /** Collects garbage if it occupies memory that has been reserved, and is about to be used. */
-  prepareFor(sizeBytes: number): void {
-    const { garbageBytes, resident } = this.plan;
-    if (sizeBytes < garbageBytes || hasJustCollected()) return;
-    if (this.#readResidentBytes() + sizeBytes >= resident.stop) collectGarbage();
+  /**
+   * Waits until the process can hold a large body that has its reservation, which makes all threads collect their
+   * garbage meanwhile. Returns false if it cannot: no limit acts on a request once it has begun.
+   */
+  async prepareFor(reservedBytes: number, clock: Pick<Clock, "sleep">): Promise<boolean> {
+    const { garbageBytes, limitBytes, resident } = this.plan;
+    if (reservedBytes < garbageBytes) return true;
+    if (!hasJustCollected() && this.#readResidentBytes() + reservedBytes >= resident.stop) {
+      collectGarbage();
+    }
+    const addedBytes = allocatedRatio * Math.min(reservedBytes, reservedBytesMax);
+    const bytesMax = resident.stop + Math.min(limitBytes / 16, executableBytes);
+    for (
+      let waitedMs = 0;
+      this.#readResidentBytes() + addedBytes > bytesMax;
+      waitedMs += sampleMs
+    ) {
+      if (waitedMs >= refuseAfterMs) return false;
+      await clock.sleep(sampleMs);
+    }
+    return true;
   }
 
   /** Returns a recent sample of the resident size. */

@@ -25,6 +25,9 @@ export const expansions = {
   etcdResult: 6,
 } as const;
 
+/** The reservation of the largest transaction. Batches and several requests may reserve more, but allocate it gradually. */
+export const reservedBytesMax: number = 128 * mebibyte;
+
 /** The percentage of the pooled memory that each pool is guaranteed. It may borrow what the others leave unused. */
 const guaranteedPercents = {
   uploads: 8,

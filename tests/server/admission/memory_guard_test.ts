@@ -39,3 +39,18 @@ Deno.test("MemoryGuard relaxes once memory has stopped growing, except at the ve
     equal(guard.status(11_000).memoryPressure, isCritical);
   }
 });
+
+Deno.test("MemoryGuard lets a large body begin only once the process can hold it", async () => {
+  const mebibyte = 2 ** 20;
+  const outcomeOf = async (reserved: number, residentAt: (ms: number) => number) => {
+    let nowMs = 0;
+    const guard = new MemoryGuard(512 * mebibyte, () => residentAt(nowMs) * mebibyte);
+    const clock = { sleep: (delayMs: number) => Promise.resolve(void (nowMs += delayMs)) };
+    return `${await guard.prepareFor(reserved * mebibyte, clock)} after ${nowMs}`;
+  };
+  equal(await outcomeOf(128, () => 430), "true after 0");
+  equal(await outcomeOf(128, (ms) => ms < 300 ? 480 : 420), "true after 300");
+  equal(await outcomeOf(128, () => 480), "false after 2000");
+  equal(await outcomeOf(64, () => 480), "true after 0");
+  equal(await outcomeOf(16, () => 600), "true after 0");
+});
