@@ -15,6 +15,8 @@ export interface RecordCoverage {
   readonly from: number;
   /** The retry scope of the archived cluster, if known. */
   readonly scope?: RetryScope;
+  /** Set if no record that protocol 19 has numbered still counts. */
+  readonly isByPosition?: true;
 }
 
 /** The entry's key, which is shorter than that of any record. In archives: never change. */
@@ -26,13 +28,18 @@ export const coverageKey: string = requestSpace;
  *
  * @param version The version of the entry.
  */
-export function encodeCoverage({ from, scope }: RecordCoverage, version: number): Uint8Array {
+export function encodeCoverage(
+  { from, scope, isByPosition }: RecordCoverage,
+  version: number,
+): Uint8Array {
   const batchesFrom = from === version ? undefined : from;
-  return new TextEncoder().encode(JSON.stringify({ from: version, scope, batchesFrom }));
+  return new TextEncoder().encode(
+    JSON.stringify({ from: version, scope, batchesFrom, isByPosition }),
+  );
 }
 
 /** @param bytes Verified by the checksum of their table. */
 export function decodeCoverage(bytes: Uint8Array): RecordCoverage {
-  const { from, scope, batchesFrom } = JSON.parse(new TextDecoder().decode(bytes));
-  return { from: batchesFrom ?? from, scope };
+  const { from, scope, batchesFrom, isByPosition } = JSON.parse(new TextDecoder().decode(bytes));
+  return { from: batchesFrom ?? from, scope, ...isByPosition && { isByPosition } };
 }

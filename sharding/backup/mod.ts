@@ -252,3 +252,4 @@ export { pause, unlessAborted, untilStopped } from "../shard/model/pause.ts";
 export type { Refusal } from "../cluster/state/shards_state.ts";
 export type { ChangeSpan } from "../shard/model/change_record.ts";
 export { roleFlagsOf } from "../shard/model/item_role.ts";
+export { legacyRetryMicros } from "../shard/writes/batch_numbering.ts";

@@ -120,8 +120,8 @@ export const switchoverBugs: readonly PlantedBug[] = [
   {
     name: "switchover: an older standby trusts the coverage of a segment",
     file: "server/backup/record_coverage.ts",
-    find: "{ from: version, scope, batchesFrom }",
-    replace: "{ from, scope, batchesFrom }",
+    find: "{ from: version, scope, batchesFrom,",
+    replace: "{ from, scope, batchesFrom,",
     tests: ["tests/server/backup/standby/record_import_test.ts"],
   },
 ];

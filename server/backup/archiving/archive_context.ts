@@ -140,6 +140,8 @@ export interface TimelineContext
   uploadedFrom?(): number;
   lifecycleRule?(): LifecycleRule | undefined;
   retryScope(): RetryScope;
+  /** Returns true if no idempotency record of protocol 19 counts at a version. */
+  isByPosition?(version: number): boolean;
   /** Returns a closed version that includes every acknowledged write. @throws {ShardError} */
   currentVersion(): Promise<number>;
   /** Resolves once all shards have closed a version. @throws {ShardError} */

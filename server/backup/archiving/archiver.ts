@@ -18,6 +18,7 @@ import {
   archiveOf,
   type ArchiveState,
   type EventText,
+  legacyRetryMicros,
   memberOfId,
   pause,
   retryScopeOf,
@@ -249,6 +250,10 @@ export class Archiver {
         ),
       lifecycleRule: () => this.#config.archive.store.lifecycleRule,
       retryScope: () => retryScopeOf(node),
+      isByPosition: (version) => {
+        const { finalizedProtocol = 0, legacyRecordsAtMicros = -Infinity } = node.machine.state;
+        return finalizedProtocol >= 20 && version >= legacyRecordsAtMicros + legacyRetryMicros;
+      },
       currentVersion: () => unlessAborted(signal, () => currentVersion(node)),
       awaitClosed: (version) => {
         const deadlineMs = clock.monotonicMs() + closeMsMax;

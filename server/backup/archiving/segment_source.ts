@@ -68,7 +68,8 @@ export async function encodePart(
   const segment = { folder, from, to, job: undefined };
   // This entry tells a standby from which version the segment has all idempotency records.
   const recordsFrom = records === undefined ? to : from;
-  const value = encodeCoverage({ from: recordsFrom, scope: retryScope() }, to);
+  const isByPosition = context.isByPosition?.(to) || undefined;
+  const value = encodeCoverage({ from: recordsFrom, scope: retryScope(), isByPosition }, to);
   const coverage = { key: coverageKey, version: to, kind: EntryKind.value, value };
   const bytes = await writeLogSegment(segment, writes.concat(coverage, records ?? []), {
     scratch,

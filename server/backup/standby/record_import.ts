@@ -88,7 +88,7 @@ export async function chooseRetryScope(
   { position, now }: { readonly position: number; readonly now: number },
 ): Promise<void> {
   const { node, signal } = context;
-  const { from = position, scope } = await markerAt(context, position) ?? {};
+  const { from = position, scope, isByPosition } = await markerAt(context, position) ?? {};
   const isComplete = from <= Math.max(position - requestMemoryMicros, scope?.since ?? 0);
   // Clients retry for half of a record's life. With a clock further ahead, records would expire too early here.
   const isTimely = now - position < requestMemoryMicros / 2;
@@ -96,7 +96,7 @@ export async function chooseRetryScope(
   const chosen = node.replay?.isSwitchover && isComplete && isTimely && scope !== undefined
     ? { since: 0, ...scope }
     : { id, since: now, ...scope && { previous: scope.id } };
-  await node.commit({ kind: "retry_scope", scope: chosen }, signal);
+  await node.commit({ kind: "retry_scope", scope: chosen, isByPosition }, signal);
 }
 
 /** Returns the standby's coverage once it has imported a route. */
@@ -108,7 +108,7 @@ async function coverageAfter(
   const spans = await coverageEntries(context, route);
   const marker = await markerAt(context, position);
   const { segment } = route.steps[0].fetched;
-  const scope = spans.at(-1)?.scope;
+  const { scope, isByPosition } = spans.at(-1) ?? {};
   // A former primary has its own records, and a full backup has the tables with all of them.
   const hasOwn = marker === undefined && scope?.id === retryScopeOf(context.node.config).id;
   let from = hasOwn ? 0 : marker?.from ?? position;
@@ -118,7 +118,7 @@ async function coverageAfter(
     if (span.from > to) from = span.from;
     to = Math.max(to, span.to);
   }
-  return { from: to < route.reached ? route.reached : from, scope };
+  return { from: to < route.reached ? route.reached : from, scope, isByPosition };
 }
 
 /** Returns the coverage entries for the last ten minutes of a route, oldest first. */

@@ -211,7 +211,12 @@ export type MetaCommand =
   /** Raises the cluster version. Proposed once the releases of `memberIds` support it. */
   | { readonly kind: "finalize"; readonly protocol: number; readonly memberIds: readonly NodeId[] }
   /** Proposed by the worker of a standby before it releases the shards. Known since version 17. */
-  | { readonly kind: "retry_scope"; readonly scope: RetryScope }
+  | {
+    readonly kind: "retry_scope";
+    readonly scope: RetryScope;
+    /** Set if the archive shows that the primary had no idempotency records of protocol 19. */
+    readonly isByPosition?: true;
+  }
   /** The first key stays, unless a standby inherits that of its archive. Known since version 17. */
   | { readonly kind: "naming_key"; readonly key: string; readonly isInherited?: true }
   /** Proposed by the worker of a standby. Known since version 14. */
@@ -387,7 +392,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
         ...state,
         retryScope: command.scope,
         // A standby is upgraded before its primary.
-        ...withLegacyRecords(state.finalizedProtocol, atMicros),
+        ...!command.isByPosition && withLegacyRecords(state.finalizedProtocol, atMicros),
       });
     case "naming_key": {
       const isKept = state.namingKey !== undefined && !(command.isInherited && replays);

@@ -242,6 +242,10 @@ for (const protocolVersion of [19, 20]) {
       deepEqual(await send(pair.east), [400, 1, 2]);
       await pair.switchOver();
       deepEqual(await send(pair.west), [400, 1, 2]);
+      equal(
+        await pair.west.call(({ database }) => Promise.resolve(database.hasLegacyBatches)),
+        protocolVersion === 19,
+      );
     },
   );
 }
