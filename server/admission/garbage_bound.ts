@@ -35,13 +35,15 @@ export interface GarbageLimits {
   readonly residentBytesMin: number;
   /** Growth of buffers since the last collection. */
   readonly growthBytesMax: number;
+  /** The part of the usual growth that is allowed just below the limit; a half by default. */
+  readonly lastRatio?: number;
 }
 
 /** Limits by kind of thread. A data thread has a larger heap to mark, and more memory to spare if it runs alone. */
 export const garbageLimits: Readonly<Record<"alone" | "data" | "http", GarbageLimits>> = {
   alone: { residentBytesMin: 480 * mebibyte, growthBytesMax: 56 * mebibyte },
   data: { residentBytesMin: 352 * mebibyte, growthBytesMax: 40 * mebibyte },
-  http: { residentBytesMin: 352 * mebibyte, growthBytesMax: 8 * mebibyte },
+  http: { residentBytesMin: 352 * mebibyte, growthBytesMax: 8 * mebibyte, lastRatio: 0.25 },
 };
 
 /** The heap of a thread. */
@@ -109,7 +111,7 @@ export function garbageBound(
     // A collection frees its buffers some time after it starts.
     liveBytes = Math.min(liveBytes, external);
     liveHeapBytes = Math.min(liveHeapBytes, heapUsed);
-    const { collect, reclaim, throttle, stop } = memory.plan.resident;
+    const { collect, reclaim, throttle, open } = memory.plan.resident;
     if (rss < Math.min(limits.residentBytesMin, collect)) {
       checkAtMs = nowMs + Math.min(idleCheckMsMax, (collect - rss) / growthBytesPerMs);
       return;
@@ -117,7 +119,7 @@ export function garbageBound(
     const [buffers, objects] = growthOf({ heapUsed, external });
     // Incremental marking would finish too late.
     if (rss >= reclaim) {
-      const growthMax = rss < throttle ? 2 : rss < stop ? 1 : 0.5;
+      const growthMax = rss < throttle ? 2 : rss < open ? 1 : limits.lastRatio ?? 0.5;
       if (buffers + objects < growthMax) return;
       // Frequent full collections would delay the exchanges with peers until they time out.
       heap.collectYoung?.();

@@ -36,7 +36,7 @@ const sampleMs = 100;
 /** Memory that has been charged becomes resident within this time. */
 const settleMs = 1_000;
 
-/** The part of its reservation by which a large write raises the resident size. */
+/** The part of its reservation by which a large request raises the resident size. */
 const allocatedRatio = 0.75;
 /** Pages of the executable that the resident size has beyond `stop`, and that the kernel reclaims before it kills. */
 const executableBytes = 32 * 1_048_576;
@@ -113,24 +113,20 @@ export class MemoryGuard {
     return this.#sampledAtMs - this.#largeBodyAtMs < largeValuesMs;
   }
 
-  /**
-   * Waits until the process can hold a large body that has its reservation, which makes all threads collect their
-   * garbage meanwhile. Returns false if it cannot: no limit acts on a request once it has begun.
-   */
-  async prepareFor(reservedBytes: number, clock: Pick<Clock, "sleep">): Promise<boolean> {
+  /** Tells whether the process can hold what a request reserves. No limit acts on it once it has begun. */
+  canHold(reservedBytes: number): boolean {
     const { garbageBytes, limitBytes, resident } = this.plan;
     if (reservedBytes < garbageBytes) return true;
-    if (!hasJustCollected() && this.#readResidentBytes() + reservedBytes >= resident.stop) {
-      collectGarbage();
-    }
     const addedBytes = allocatedRatio * Math.min(reservedBytes, reservedBytesMax);
-    const bytesMax = resident.stop + Math.min(limitBytes / 16, executableBytes);
-    for (
-      let waitedMs = 0;
-      this.#readResidentBytes() + addedBytes > bytesMax;
-      waitedMs += sampleMs
-    ) {
+    return this.#readResidentBytes() + addedBytes <=
+      resident.stop + Math.min(limitBytes / 16, executableBytes);
+  }
+
+  /** Waits for `canHold`, while the reservation makes all threads collect their garbage. Returns false if in vain. */
+  async prepareFor(reservedBytes: number, clock: Pick<Clock, "sleep">): Promise<boolean> {
+    for (let waitedMs = 0; !this.canHold(reservedBytes); waitedMs += sampleMs) {
       if (waitedMs >= refuseAfterMs) return false;
+      if (waitedMs === 0 && !hasJustCollected()) collectGarbage();
       await clock.sleep(sampleMs);
     }
     return true;

@@ -40,7 +40,7 @@ Deno.test("MemoryGuard relaxes once memory has stopped growing, except at the ve
   }
 });
 
-Deno.test("MemoryGuard lets a large body begin only once the process can hold it", async () => {
+Deno.test("MemoryGuard lets a large request begin only once the process can hold it", async () => {
   const mebibyte = 2 ** 20;
   const outcomeOf = async (reserved: number, residentAt: (ms: number) => number) => {
     let nowMs = 0;

@@ -38,7 +38,7 @@ export class SimPort {
       onFatal: (error) => fatal.push(error),
     });
     // The resident size of the test runner must not count.
-    Object.assign(this.server.admission.memory, { allows: () => true, prepareFor: () => true });
+    Object.assign(this.server.admission.memory, { allows: () => true, canHold: () => true });
     this.handle = etcdHandler(this.server);
   }
 

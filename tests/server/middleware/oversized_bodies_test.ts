@@ -116,3 +116,25 @@ for (const [type, encode] of Object.entries(forms)) {
     },
   );
 }
+
+Deno.test("a large request that the process cannot hold is refused, and a small one is served", async () => {
+  const h = application({ memoryLimitBytes: 512 * mebibyte });
+  h.clock.sleep = () => Promise.resolve();
+  const keys = Array.from({ length: 15 }, (_, at) => `k${at}`);
+  const mutations = keys.map((key) => ({ op: "set", key, value: "x".repeat(1_000_000) }));
+  const statusAt = async (residentBytes: number, request: object) => {
+    using _ = residentSize(residentBytes);
+    Object.assign(h.server.admission.memory, { allows: () => true });
+    const response = await h.send("POST", "/v1/txn", {
+      headers: json,
+      body: JSON.stringify(request),
+    });
+    await response.bytes();
+    return response.status;
+  };
+  for (const request of [{ mutations }, { reads: keys }]) {
+    equal(await statusAt(480 * mebibyte, request), 429);
+    equal(await statusAt(400 * mebibyte, request), 200);
+  }
+  equal(await statusAt(480 * mebibyte, { mutations: mutations.slice(0, 2) }), 200);
+});
