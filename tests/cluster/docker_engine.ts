@@ -22,10 +22,10 @@ const containerdSocket = `${folder}/containerd.sock`;
 export const enginePrograms: readonly string[] = ["docker", "dockerd", "containerd", "runc"];
 
 /** Starts the engine, directs this process's `docker` commands to it, and builds the image `ankylo`. */
-export async function startDocker(): Promise<AsyncDisposable> {
+export async function startDocker(...otherBills: string[]): Promise<AsyncDisposable> {
   await using stack = new AsyncDisposableStack();
   stack.use(await startEngine());
-  const changes = Object.entries(await writeBaseImage(`${folder}/base`))
+  const changes = Object.entries(await writeBaseImage(`${folder}/base`, otherBills))
     .map(([name, value]) => `-c 'ENV ${name}=${value}'`).join(" ");
   const name = `denoland/deno:${Deno.version.deno}`;
   await sh(`tar -C ${folder}/base -c . | docker import ${changes} - ${name}`);

@@ -12,8 +12,15 @@ import { findProgram, sh } from "../support/programs.ts";
 /** The Debian base image has them all. */
 const tools = "sh install sed grep cut dirname head od tr cat id touch rm".split(" ");
 
-/** Writes the image's files into a directory. @returns Its environment. */
-export async function writeBaseImage(folder: string): Promise<Record<string, string>> {
+/**
+ * Writes the image's files into a directory, and returns its environment.
+ *
+ * @param otherBills The bills of materials of other releases that will be built on it.
+ */
+export async function writeBaseImage(
+  folder: string,
+  otherBills: readonly string[],
+): Promise<Record<string, string>> {
   const deno = Deno.execPath();
   const programs = tools.map(findProgram).join(" ");
   await sh(`
@@ -28,7 +35,10 @@ export async function writeBaseImage(folder: string): Promise<Record<string, str
   // The cache has a directory for each registry, named after its host.
   const { npmCache: cache, denoDir } = JSON.parse(await sh(`"${deno}" info --json`));
   const registry = readdirSync(cache).find((name) => existsSync(`${cache}/${name}/hono`));
-  for (const { type, name, version, scope } of JSON.parse(billOfMaterials()).components) {
+  const components = [billOfMaterials(), ...otherBills].flatMap((bill) =>
+    JSON.parse(bill).components
+  );
+  for (const { type, name, version, scope } of components) {
     if (type !== "library") continue;
     const path = `${registry}/${name}/${version}`;
     const isCached = existsSync(`${cache}/${path}`);

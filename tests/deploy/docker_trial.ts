@@ -8,7 +8,7 @@ import { composeFile } from "../../server/cli/tools/gen_files.ts";
 import { enginePrograms, startDocker } from "../cluster/docker_engine.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
-import { previousRelease } from "./kubernetes/images.ts";
+import { previousMaterials, previousRelease } from "./previous_release.ts";
 import { eventually, root, tell, timed, trial } from "./trials.ts";
 
 const compose = "docker compose -f deploy/compose.yaml";
@@ -30,7 +30,10 @@ trial("the image and the Compose files do what the documents say", [
   "curl",
   "git",
 ], async ({ folder, stack }) => {
-  await timed("engine and image", async () => stack.use(await startDocker()));
+  await timed(
+    "engine and image",
+    async () => stack.use(await startDocker(await previousMaterials())),
+  );
   try {
     await timed("one node", tryOneNode);
     await timed("start", () => run("docker compose -f deploy/compose.yaml up --detach --wait"));

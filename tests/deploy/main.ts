@@ -8,6 +8,7 @@ import { fileURLToPath } from "node:url";
 import { locked } from "../support/lockfile.ts";
 import { canRunApart, runApart } from "../support/programs.ts";
 import { runInKubernetes, whyKubernetesCannotStart } from "./kubernetes/cluster.ts";
+import { cachePreviousRelease } from "./previous_release.ts";
 
 const folder = fileURLToPath(new URL("./", import.meta.url));
 /** These fetch packages of npm. All others run in a network of their own. */
@@ -30,6 +31,7 @@ async function outcomeOf(name: string, steps: readonly string[]): Promise<string
   if (run === runApart && !await canRunApart()) {
     return "left out: namespaces take root, and iproute2";
   }
+  if (name === "docker" || name === "kubernetes") await cachePreviousRelease();
   const code = await runHere(["cache", ...locked, path]) ||
     await run(["test", ...locked, "-A", "--no-check", path, "--", ...steps]);
   return code === 0 ? "ok" : "FAILED";

@@ -8,7 +8,8 @@ import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { whyEngineCannotStart } from "../../cluster/docker_engine.ts";
 import { findProgram, succeeds } from "../../support/programs.ts";
-import { prepareImages, previousRelease } from "./images.ts";
+import { previousRelease } from "../previous_release.ts";
+import { prepareImages } from "./images.ts";
 
 /** How long DNS can serve the old address of a replaced pod. Every rollout waits for that. Most clusters have 30. */
 export const dnsCacheSeconds: number = Number(Deno.env.get("ANKYLO_TEST_DNS_SECONDS") ?? 5);

@@ -12,9 +12,7 @@ import { fileURLToPath } from "node:url";
 import { startDaemon, startDocker } from "../../cluster/docker_engine.ts";
 import { locked } from "../../support/lockfile.ts";
 import { runApart, sh } from "../../support/programs.ts";
-
-/** The release that the trial upgrades from. Its image is tagged with its version. */
-export const previousRelease = { version: "0.6.0", commit: "5a15e0e4", protocol: 19 } as const;
+import { previousMaterials, previousRelease } from "../previous_release.ts";
 
 /** The tag of this checkout's image. */
 export const imageTag = "test";
@@ -49,7 +47,7 @@ export async function prepareImages(): Promise<string> {
 /** Runs in the namespaces of `runApart`, where `/run` is private. */
 async function buildImages(folder: string): Promise<void> {
   const { version, commit } = previousRelease;
-  await using _docker = await startDocker();
+  await using _docker = await startDocker(await previousMaterials());
   Deno.writeTextFileSync("/run/containerd.toml", 'disabled_plugins = ["cri", "opt", "aufs"]\n');
   await using _containerd = await startDaemon(
     ["containerd", "--config", "/run/containerd.toml", "--root", folder],

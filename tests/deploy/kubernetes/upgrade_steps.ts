@@ -15,7 +15,8 @@ import {
   stopAndStart,
   untilPodCount,
 } from "./commands.ts";
-import { imageTag, previousRelease } from "./images.ts";
+import { previousRelease } from "../previous_release.ts";
+import { imageTag } from "./images.ts";
 import type { Installation } from "./installation.ts";
 
 const { commit, version, protocol } = previousRelease;

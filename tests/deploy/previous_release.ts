@@ -1,0 +1,25 @@
+/**
+ * The release that the trials upgrade from.
+ *
+ * @module
+ */
+import { billOfMaterials } from "../../deploy/sbom.ts";
+import { sh } from "../support/programs.ts";
+
+/** Its image is tagged with its version. */
+export const previousRelease = { version: "0.6.0", commit: "5a15e0e4", protocol: 19 } as const;
+
+/** Returns its bill of materials, which may have packages that this checkout no longer uses. */
+export async function previousMaterials(): Promise<string> {
+  const cwd = new URL("../../", import.meta.url);
+  return billOfMaterials(await sh(`git show ${previousRelease.commit}:deno.lock`, { cwd }));
+}
+
+/** Downloads its packages, for a build without a network. */
+export async function cachePreviousRelease(): Promise<void> {
+  const components: Record<string, string>[] = JSON.parse(await previousMaterials()).components;
+  const specifiers = components
+    .filter(({ type, scope }) => type === "library" && scope === "required")
+    .map(({ name, version }) => `npm:${name}@${version}`);
+  await sh(`"${Deno.execPath()}" cache --quiet --no-config --no-lock ${specifiers.join(" ")}`);
+}
