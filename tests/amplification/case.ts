@@ -25,6 +25,7 @@ export interface Known {
   /** It has waiting, running and dead jobs with the dataset's values. */
   readonly queue: string;
   readonly deliveries: readonly string[];
+  readonly deadJob: string;
   /** The fields of etcd's `LeaderKey`. */
   readonly leader: object;
   /** A prefix with a partitioning rule. */

@@ -19,7 +19,7 @@ const largestCounts: readonly number[] = [Infinity, 100, 12, 2];
 
 /** Stands in for the node's identifiers while the cases are listed. */
 const placeholders: Known = {
-  ...{ versionstamp: "", revision: 0n, job: "", token: "", queue: "" },
+  ...{ versionstamp: "", revision: 0n, job: "", deadJob: "", token: "", queue: "" },
   ...{ lease: { id: "", etcdId: 0n }, deliveries: [""], leader: {}, latest: "", partitioned: "" },
 };
 

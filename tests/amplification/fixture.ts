@@ -122,7 +122,7 @@ export class Fixture {
     return { id, etcdId };
   }
 
-  async #queue(dataset: Dataset): Promise<Pick<Known, "queue" | "deliveries">> {
+  async #queue(dataset: Dataset): Promise<Pick<Known, "queue" | "deliveries" | "deadJob">> {
     const queue = `jobs/${dataset.name}${++this.#lastNumber}`;
     const count = Math.min(dataset.keyCount >> 2, 1_000) + 8;
     await this.#batches(
@@ -134,9 +134,11 @@ export class Fixture {
         }}`,
     );
     const deliveries: string[] = [];
+    let deadJob = "";
     while (deliveries.length < count / 2) {
       const limit = Math.ceil(count / 2) - deliveries.length;
       const { items } = await this.#call(`POST /v1/queue/${queue}/take?for=1h&limit=${limit}`);
+      deadJob ||= items[0]?.jobId ?? "";
       deliveries.push(...items.map(({ id }: Json) => id));
     }
     await Promise.all(
@@ -144,7 +146,7 @@ export class Fixture {
         this.#call(`POST /v1/queues/${queue}/release`, JSON.stringify({ id, dead: true }))
       ),
     );
-    return { queue, deliveries };
+    return { queue, deliveries, deadJob };
   }
 
   async #leader(lease: bigint | undefined): Promise<object> {

@@ -74,6 +74,7 @@ export const vocabulary: Readonly<Record<string, Word>> = {
   "endItem queue": (draft) => `${draft.known.queue}/${delivery(draft)}`,
   "listQueues prefix": ({ known }) => known.queue.slice(0, -1),
   "id": delivery,
+  "redriveItems id": ({ known }) => known.deadJob,
   "ack": delivery,
   "jobId": jobId,
   "job_id": jobId,
