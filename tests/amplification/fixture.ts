@@ -134,11 +134,9 @@ export class Fixture {
         }}`,
     );
     const deliveries: string[] = [];
-    let deadJob = "";
     while (deliveries.length < count / 2) {
       const limit = Math.ceil(count / 2) - deliveries.length;
       const { items } = await this.#call(`POST /v1/queue/${queue}/take?for=1h&limit=${limit}`);
-      deadJob ||= items[0]?.jobId ?? "";
       deliveries.push(...items.map(({ id }: Json) => id));
     }
     await Promise.all(
@@ -146,7 +144,8 @@ export class Fixture {
         this.#call(`POST /v1/queues/${queue}/release`, JSON.stringify({ id, dead: true }))
       ),
     );
-    return { queue, deliveries, deadJob };
+    const { entries } = await this.#call(`GET /v1/kv?prefix=${queue}/dead/&keys_only&limit=1`);
+    return { queue, deliveries, deadJob: entries[0].key.slice(queue.length + 1) };
   }
 
   async #leader(lease: bigint | undefined): Promise<object> {
