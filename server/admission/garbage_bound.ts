@@ -111,15 +111,15 @@ export function garbageBound(
     // A collection frees its buffers some time after it starts.
     liveBytes = Math.min(liveBytes, external);
     liveHeapBytes = Math.min(liveHeapBytes, heapUsed);
-    const { collect, reclaim, throttle, open } = memory.plan.resident;
+    const { collect, block, open } = memory.plan.resident;
     if (rss < Math.min(limits.residentBytesMin, collect)) {
       checkAtMs = nowMs + Math.min(idleCheckMsMax, (collect - rss) / growthBytesPerMs);
       return;
     }
     const [buffers, objects] = growthOf({ heapUsed, external });
-    // Incremental marking would finish too late.
-    if (rss >= reclaim) {
-      const growthMax = rss < throttle ? 2 : rss < open ? 1 : limits.lastRatio ?? 0.5;
+    // Incremental marking would finish too late. A blocking collection of a large heap can delay heartbeats.
+    if (rss >= block) {
+      const growthMax = rss < open ? 1 : limits.lastRatio ?? 0.5;
       if (buffers + objects < growthMax) return;
       // Frequent full collections would delay the exchanges with peers until they time out.
       heap.collectYoung?.();

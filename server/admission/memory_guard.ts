@@ -51,7 +51,7 @@ export interface MemoryStatus {
 export class MemoryGuard {
   /** Set while the last sample was near the limit. */
   isUnderPressure = false;
-  /** Set while threads block to collect garbage. */
+  /** Set while the node returns freed memory to the system. */
   isReclaiming = false;
   /** Replaced when the limit changes. */
   plan: MemoryPlan;

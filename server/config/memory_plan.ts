@@ -88,7 +88,7 @@ export interface MemoryPlan {
   readonly helperNiceness: number;
   /** The resident sizes from which `garbage_bound.ts` and `memory_guard.ts` act on memory that no pool counts. */
   readonly resident: Readonly<
-    Record<"collect" | "reclaim" | "throttle" | "open" | "displace" | "stop", number>
+    Record<"collect" | "reclaim" | "throttle" | "block" | "open" | "displace" | "stop", number>
   >;
   /** Applies to reader threads, and separately to automatic HTTP workers. */
   readonly threadCount: number;
@@ -147,6 +147,7 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
       collect: total / 2,
       reclaim: Math.min(Math.max(0.6 * total, total - 400 * mebibyte), 0.8 * total),
       throttle: 0.8 * total,
+      block: stopBytes - Math.max(total / 12, 48 * mebibyte),
       open: stopBytes - total / 12,
       displace: stopBytes - total / 40,
       stop: stopBytes,

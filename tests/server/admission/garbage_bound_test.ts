@@ -86,3 +86,20 @@ Deno.test("a small node blocks for a full collection only if the young generatio
     deepEqual(fullCount, expectedCount);
   }
 });
+
+Deno.test("a collection blocks the thread only just below the limit", () => {
+  const memory = { plan: memoryPlan(512 * 2 ** 20) };
+  const urgencies = [320, 440, 470].map((mebibytes) => {
+    let urgency: boolean | undefined;
+    garbageBound({ monotonicMs: () => 0 }, {
+      residentBytesMin: 0,
+      growthBytesMax: Infinity,
+      memory,
+    }, {
+      usage: () => ({ rss: mebibytes * 2 ** 20, heapUsed: 0, external: 70 * 2 ** 20 }),
+      startCollection: (isUrgent = false) => void (urgency = isUrgent),
+    })();
+    return urgency;
+  });
+  deepEqual(urgencies, [false, false, true]);
+});

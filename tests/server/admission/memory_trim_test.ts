@@ -70,7 +70,7 @@ Deno.test("garbage is collected and trimmed as soon as a large request has reser
     return calls;
   };
   for (; nowMs < 9_000; nowMs += 1_000) check();
-  external = 40 * mebibyte;
+  external = 24 * mebibyte;
   deepEqual(check(), []);
   work.usedBytes = 128 * mebibyte;
   deepEqual(check(), ["collect", "trim"]);
