@@ -224,7 +224,7 @@ Deno.test("eventBytes() encodes each form of an event once", () => {
 
 Deno.test("progress has an id, a reset has none", () => {
   equal(
-    progressText(3),
+    progressText(3, undefined),
     'event: progress\nid: 00000000000000030000\ndata: {"versionstamp":"00000000000000030000"}\n\n',
   );
   const reset = resetText({ reason: "too_slow", oldestVersion: 2, resumeVersion: 1 });
