@@ -151,9 +151,11 @@ Deno.test("no route runs a command past the gate", () => {
     .filter(([, source]) => /database\s*\.(run|batch)\(/.test(source ?? ""))
     .map(([path]) => path);
   // It has the gate admit each operation.
+  // A batch's numbering is recorded only for keys that the gate has admitted, by a command without mutations.
   // The reclaimer acts for the node, and only on a queue that its consumer may write.
   deepEqual(found.sort(), [
     "server/routes/keys/batch.ts",
+    "server/routes/keys/legacy_records.ts",
     "server/routes/queues/queue_reclaimer.ts",
   ]);
 });

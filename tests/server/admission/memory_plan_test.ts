@@ -40,9 +40,12 @@ Deno.test("the memory plan keeps the released sizes of results and pages", () =>
 });
 
 Deno.test("a pool borrows only what the others leave unused, and keeps its guarantee", () => {
-  const { memory: { work, responses }, admission } = harness({ memoryLimitBytes }).server;
+  const { memory: { work, responses }, admission, context: { commons } } =
+    harness({ memoryLimitBytes }).server;
   const { plan } = admission.memory;
-  equal(work.capacityBytes, plan.poolBytesMax.work);
+  // HTTP workers leave nothing to borrow at this limit.
+  const bytesMax = commons === undefined ? plan.poolBytesMax.work : guaranteedBytes(plan, "work");
+  equal(work.capacityBytes, Math.floor(bytesMax));
   using taken = new Reservation(responses);
   taken.resize(plan.parts.pools);
   equal(work.capacityBytes, Math.floor(guaranteedBytes(plan, "work")));
@@ -95,7 +98,7 @@ Deno.test("a body that is refused while it arrives is cancelled, so that its cli
   using _ = residentSize(0);
   const h = harness({ memoryLimitBytes });
   using taken = new Reservation(h.server.memory.uploads);
-  taken.resize(15_000_000);
+  taken.resize(taken.pool.capacityBytes - 5_100_000);
   let cancelCount = 0;
   const sent = [0, 1].map(() =>
     h.send("POST", "/v1/batch", {

@@ -1,7 +1,8 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { packMessage } from "../../../server/wire/message_pack.ts";
 import { harness, problem } from "../../support/server/harness.ts";
+import { settled } from "../../support/server/held_calls.ts";
 import { isLongRun } from "../../support/share.ts";
 import { residentSize } from "../../support/resident_size.ts";
 
@@ -119,22 +120,24 @@ for (const [type, encode] of Object.entries(forms)) {
 
 Deno.test("a large request that the process cannot hold is refused, and a small one is served", async () => {
   const h = application({ memoryLimitBytes: 512 * mebibyte });
-  h.clock.sleep = () => Promise.resolve();
   const keys = Array.from({ length: 15 }, (_, at) => `k${at}`);
   const mutations = keys.map((key) => ({ op: "set", key, value: "x".repeat(1_000_000) }));
-  const statusAt = async (residentBytes: number, request: object) => {
+  const outcomeAt = async (residentBytes: number, request: object) => {
     using _ = residentSize(residentBytes);
-    Object.assign(h.server.admission.memory, { allows: () => true });
-    const response = await h.send("POST", "/v1/txn", {
-      headers: json,
-      body: JSON.stringify(request),
-    });
-    await response.bytes();
-    return response.status;
+    let response: Response | undefined;
+    const headers = { ...json, "ankylo-timeout": "10m" };
+    const body = JSON.stringify(request);
+    Promise.resolve(h.send("POST", "/v1/txn", { headers, body })).then((one) => response = one);
+    for (await settled(); response === undefined; await settled()) h.clock.advance(50);
+    const text = await response.text();
+    return response.ok ? "served" : JSON.parse(text).detail;
   };
   for (const request of [{ mutations }, { reads: keys }]) {
-    equal(await statusAt(480 * mebibyte, request), 429);
-    equal(await statusAt(400 * mebibyte, request), 200);
+    match(
+      await outcomeAt(480 * mebibyte, request),
+      /too near its memory limit for one of this size/,
+    );
+    equal(await outcomeAt(400 * mebibyte, request), "served");
   }
-  equal(await statusAt(480 * mebibyte, { mutations: mutations.slice(0, 2) }), 200);
+  equal(await outcomeAt(480 * mebibyte, { mutations: mutations.slice(0, 2) }), "served");
 });

@@ -194,6 +194,8 @@ export class MemoryDatabase implements Database {
     return this.#attempt(options, () => this.#remember(command, options));
   }
 
+  readonly hasLegacyBatches: boolean = false;
+
   hasResults(): Promise<boolean[]> {
     return Promise.reject(new Error("This database has never had protocol 19"));
   }
