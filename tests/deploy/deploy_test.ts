@@ -11,6 +11,7 @@ import { parseAllDocuments } from "npm:yaml@2.9.1";
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
+import { problemTable } from "../../server/telemetry/problem_table.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { canUse } from "../support/installed_programs.ts";
 import { printed, secrets } from "../server/cli/printed_command.ts";
@@ -138,7 +139,10 @@ Deno.test("every alert names a section of a runbook that exists", () => {
 
 Deno.test("every alert has a case", () => {
   const cases = Deno.readTextFileSync(`${root}tests/deploy/alerts.yaml`);
-  deepEqual(findAll(/(?<=- alert: )\w+/g).filter(([, name]) => !cases.includes(name)), []);
+  // problem_table_test.ts fires the generated rules.
+  const generated = Object.values(problemTable).map(({ alert }) => `Ankylo${alert?.name}`);
+  const written = findAll(/(?<=- alert: )\w+/g).filter(([, name]) => !generated.includes(name));
+  deepEqual(written.filter(([, name]) => !cases.includes(name)), []);
 });
 
 Deno.test({

@@ -1,24 +1,24 @@
 /**
- * The alert rules, the Grafana dashboard and the manual agree with the routes, jobs and problems.
+ * The alert rules, the Grafana dashboard and the manual agree with the routes and jobs.
  *
  * @module
  */
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, match, ok } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { backgroundJobs } from "../../server/node/mod.ts";
 import { healthRoutes } from "../../server/routes/monitoring/health.ts";
-import { problemCodes } from "../../server/routes/monitoring/overview_problems.ts";
 import { metricLabels } from "../../server/telemetry/metric_catalog.ts";
 import { metricsText } from "../../server/telemetry/metrics.ts";
 import { canUse } from "../support/installed_programs.ts";
 import { isLongRun } from "../support/share.ts";
+import { testRules } from "./promtool.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const rulesPath = `${root}deploy/prometheus/alerts.yaml`;
 const jobsPage = "reference/background-jobs.md";
 
 /** Returns the rows of the manual's table under a heading, as the words in code spans and the last cell. */
-function rowsUnder(heading: string, page = "reference/problems.md") {
+function rowsUnder(heading: string, page: string) {
   const section = Deno.readTextFileSync(`${root}docs/${page}`).split("\n## ")
     .find((text) => text.startsWith(heading)) ?? "";
   return section.split("\n").filter((line) => line.startsWith("| `")).map((line) => {
@@ -58,18 +58,14 @@ Deno.test("Every query for failed requests leaves out exactly the probes and scr
 });
 
 Deno.test("No metric depends on a label that Prometheus attaches", () => {
-  deepEqual(Object.values(metricLabels).flat().filter((name) => /^(job|instance)$/.test(name)), []);
+  deepEqual(
+    Object.values(metricLabels).flat().filter((name) =>
+      /^(cluster|job|namespace|instance)$/.test(name)
+    ),
+    [],
+  );
   const text = metricsText({ archive: { t: { jobs: { full: { successCount: 1 } } } } });
   match(text, /^ankylo_archive_job_successes_total\{target="t",kind="full"\} 1$/m);
-});
-
-Deno.test("The manual lists every problem in order, with alerts that exist", () => {
-  const rows = rowsUnder("Problems");
-  deepEqual(rows.map(({ name }) => name), problemCodes);
-  const rules = Deno.readTextFileSync(rulesPath);
-  for (const alert of rows.flatMap(({ names }) => names[2])) {
-    ok(rules.includes(`- alert: Ankylo${alert}\n`), alert);
-  }
 });
 
 Deno.test("The manual lists every background job, with its problems and its time", () => {
@@ -105,15 +101,6 @@ Deno.test({
         )),
       }],
     };
-    const path = Deno.makeTempFileSync({ suffix: ".yaml" });
-    try {
-      Deno.writeTextFileSync(path, JSON.stringify({ rule_files: [rulesPath], tests: [test] }));
-      const { code, stdout, stderr } = await new Deno.Command("promtool", {
-        args: ["test", "rules", path],
-      }).output();
-      equal(code, 0, new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr));
-    } finally {
-      Deno.removeSync(path);
-    }
+    await testRules([test]);
   },
 });

@@ -15,6 +15,12 @@ interface MetricSection {
 /** The sections, in order. */
 export const metricSections: readonly MetricSection[] = [
   {
+    title: "Health",
+    paths: /^(problem|health)/,
+    note: "`code` is one of the [problems](problems.md#problems). Every node reports the whole " +
+      "cluster, so aggregate with `max`.",
+  },
+  {
     title: "Requests",
     paths: /^(http|role|admission|audit|value|forwarding)_/,
     note:

@@ -12,6 +12,7 @@ import { eventKinds } from "../../server/telemetry/event_kinds.ts";
 import { metricCatalog, metricLabels } from "../../server/telemetry/metric_catalog.ts";
 import { type ProblemKind, problemKinds } from "../../server/wire/errors.ts";
 import { metricSections } from "./metric_sections.ts";
+import { alertRulesText, problemsPage, rulesFile } from "./problem_reference.ts";
 import { program } from "../server/cli/loaded_program.ts";
 
 /** The folder of the pages. */
@@ -24,6 +25,7 @@ export function referencePages(): Readonly<Record<string, string>> {
     "settings.md": page("Settings", "server/config/fields.ts", settings()),
     "metrics.md": page("Metrics and events", "server/telemetry/", metrics()),
     "errors.md": page("Errors", "server/wire/errors.ts", errors()),
+    "problems.md": problemsPage(),
   };
 }
 
@@ -245,6 +247,7 @@ function prose(text: string): string {
 }
 
 if (import.meta.main) {
+  Deno.writeTextFileSync(rulesFile, alertRulesText());
   for (const [name, text] of Object.entries(referencePages())) {
     Deno.writeTextFileSync(new URL(name, referenceFolder), text);
   }

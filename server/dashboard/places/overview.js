@@ -8,7 +8,7 @@ import { htm } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
 import { placeNames } from "../core/place.js";
 import { maySome } from "../core/rights.js";
-import { answerQuestions, judge, nextStep, runbookOf } from "../core/verdict.js";
+import { answerQuestions, judge } from "../core/verdict.js";
 import { count, duration, tick } from "../core/words.js";
 import { Chart } from "../parts/chart.js";
 import { Command } from "../parts/command.js";
@@ -30,7 +30,10 @@ function Verdict({ overview }) {
 const Problem = ({ problem }) =>
   htm`<li>
     <b>${problem.detail}.</b>
-    <span>${nextStep(problem)}. Runbook: <code>${runbookOf(problem)}</code></span>
+    ${
+    problem.runbook &&
+    htm`<span>${problem.nextStep}. Runbook: <code>${problem.runbook}</code></span>`
+  }
   </li>`;
 
 /** The problems, each with its next step. */

@@ -16,6 +16,7 @@ import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../pipeline/request_server.ts";
 import { type Load, loadColumns, LoadSeries } from "../../telemetry/load_series.ts";
+import { problemCodes } from "../../telemetry/problem_table.ts";
 import { word } from "../../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
 import { linksInTime } from "../admin/links.ts";
@@ -28,7 +29,7 @@ import {
   type NodeFigures,
 } from "./overview_figures.ts";
 import { shardsWithoutOracle } from "./overview_peers.ts";
-import { type ClusterFacts, findProblems, problemCodes } from "./overview_problems.ts";
+import { type ClusterFacts, findProblems } from "./overview_problems.ts";
 import { listStandbys, registeredStandbySchema } from "./overview_standbys.ts";
 import { failurePointsSchema, toleranceOf } from "./overview_tolerance.ts";
 
@@ -97,10 +98,13 @@ const membersWaitMsMax = 3_000;
 const membersPollMs = 10;
 const column = listSchema({ type: ["number", "null"] });
 
-/** Routes of the state of the whole cluster. */
-export function overviewRoutes(server: RequestServer) {
+/** Collects the state of the whole cluster, for the overview and the metrics. */
+export type ClusterSurvey = ReturnType<typeof clusterSurvey>;
+
+/** Starts the time series of this node, and answers the surveys of the others. */
+export function clusterSurvey(server: RequestServer) {
   const { context } = server;
-  const { clock, closing } = context;
+  const { closing } = context;
   const series = seriesOf(server);
   const closeAll = () => Object.values(series).forEach((one) => one.close());
   if (closing.aborted) closeAll();
@@ -123,6 +127,20 @@ export function overviewRoutes(server: RequestServer) {
     kind: "load",
     answer: (window) => series[window]?.steps ?? [],
   });
+  async function overview(deadlineMs: number, { isOperator }: { readonly isOperator: boolean }) {
+    const [shards, told, view] = await Promise.all([
+      context.cluster.shards({ deadlineMs }),
+      figures.ask(null, deadlineMs),
+      linksInTime(context, deadlineMs),
+    ]);
+    return overviewOf(context, { shards, told, links: view?.links, isOperator });
+  }
+  return { overview, loads };
+}
+
+/** Routes of the state of the whole cluster. */
+export function overviewRoutes(context: AppContext, survey: ClusterSurvey) {
+  const { clock } = context;
   return tagged("Monitoring", [
     route({
       method: "GET",
@@ -181,6 +199,8 @@ export function overviewRoutes(server: RequestServer) {
             nodes: listSchema({ type: "string" }),
             detail: "string",
             "job?": described("string", "The background job that fails or stalls"),
+            "nextStep?": "string",
+            "runbook?": described("string", "Path from the root of the repository"),
           })),
           "Worst first",
         ),
@@ -190,14 +210,12 @@ export function overviewRoutes(server: RequestServer) {
         const isPatient = exchange.header("ankylo-timeout") !== null;
         const askMs = isPatient ? patientAskMsMax : askMsMax;
         const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMs);
-        const [shards, told, view, standbys] = await Promise.all([
-          context.cluster.shards({ deadlineMs }),
-          figures.ask(null, deadlineMs),
-          linksInTime(context, deadlineMs),
+        const isOperator = exchange.caller.rights.isAll;
+        const [overview, standbys] = await Promise.all([
+          survey.overview(deadlineMs, { isOperator }),
           // The dashboard's polls must not list a bucket.
-          isPatient && exchange.caller.rights.isAll ? listStandbys(context, deadlineMs) : undefined,
+          isPatient && isOperator ? listStandbys(context, deadlineMs) : undefined,
         ]);
-        const overview = overviewOf(exchange, { shards, told, links: view?.links });
         return exchange.answerObject({ ...overview, standbys });
       },
     }),
@@ -231,7 +249,7 @@ export function overviewRoutes(server: RequestServer) {
         const name = window as WindowName;
         const { stepMs, stepCount } = windows[name];
         const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
-        const [own, ...others] = [...(await loads.ask(name, deadlineMs)).values()];
+        const [own, ...others] = [...(await survey.loads.ask(name, deadlineMs)).values()];
         const { lastStep, columns } = loadColumns(own, others, {
           stepCount,
           stepNow: Math.floor(clock.wallMicros() / 1_000 / stepMs),
@@ -276,8 +294,11 @@ function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries
 
 /** Only an operator is told the time of an event, and the texts of errors: they may name prefixes. */
 function overviewOf(
-  { context, caller: { rights: { isAll: isOperator } } }: MainExchange,
-  { shards, told, links }: Pick<ClusterFacts, "shards" | "told" | "links">,
+  context: AppContext,
+  { shards, told, links, isOperator }: Pick<
+    ClusterFacts,
+    "shards" | "told" | "links" | "isOperator"
+  >,
 ) {
   const { cluster, config, node } = context;
   const members = cluster.members().filter(({ isExpected }) => !isExpected);

@@ -6,6 +6,13 @@
 import { isFilesReport, type LinkView, type ShardView } from "../../node/mod.ts";
 import { bundleEndMs } from "../../config/certificate_chain.ts";
 import { expiryProblem } from "../../config/certificate_health.ts";
+import {
+  type ClusterProblemCode,
+  lostFilesRemedy,
+  problemCodes,
+  problemTable,
+  type Remedy,
+} from "../../telemetry/problem_table.ts";
 import { withTimes } from "../../wire/errors.ts";
 import {
   type BackgroundFacts,
@@ -19,60 +26,22 @@ import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 import { brokenLinks, shardsWithoutOracle } from "./overview_peers.ts";
 import type { Tolerance } from "./overview_tolerance.ts";
 
-/**
- * Codes of the problems, worst first; those up to `disk_full` are critical. Each also needs a next step in
- * `dashboard/core/verdict.js` and a row in docs/reference/problems.md.
- */
-export const problemCodes = [
-  "no_quorum",
-  "oracle_unreachable",
-  "split_brain",
-  "fenced",
-  "data_damaged",
-  "replicas_differ",
-  "certificate_expired",
-  "switchover_unfinished",
-  "not_archiving",
-  "disk_full",
-  "switched_over",
-  "node_silent",
-  "peer_link_down",
-  "disk_slow",
-  "shard_lagging",
-  "disk_filling",
-  "standby_stalled",
-  "standby_paused",
-  "standby_late",
-  "archive_late",
-  "archive_unprotected",
-  "archive_has_other_cluster",
-  "drill_failed",
-  "job_failing",
-  "job_stalled",
-  "quota_exceeded",
-  "clock_wrong",
-  "link_stopped",
-  "link_late",
-  "link_differs",
-  "certificate_rejected",
-  "certificate_expiring",
-  "settings_differ",
-  "single_point_of_failure",
-] as const;
-
 /** A problem, with the nodes that have it. */
 export interface ClusterProblem {
-  readonly code: typeof problemCodes[number];
+  readonly code: ClusterProblemCode;
   readonly severity: "critical" | "warning";
   readonly nodes: readonly string[];
   /** One or two sentences for an operator, without a full stop. */
   readonly detail: string;
   /** The background job that it is about. */
   readonly job?: string;
+  readonly nextStep: string;
+  /** Path from the root of the repository. */
+  readonly runbook: string;
 }
 
-/** A problem before its code has decided its severity. */
-type Finding = Omit<ClusterProblem, "severity">;
+/** A problem before the table has completed it. */
+type Finding = Omit<ClusterProblem, "severity" | keyof Remedy> & { readonly remedy?: Remedy };
 
 /** The facts that are judged. */
 export interface ClusterFacts extends BackgroundFacts {
@@ -141,11 +110,11 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
     add("shard_lagging", [...new Set(names)], `${some} a lagging replica`);
   }
   for (const [name, { damage, shortage, clockProblem, slowSyncMs, disk }] of told) {
-    if (damage !== null) {
-      const what = isFilesReport(damage)
-        ? `Data files on ${name} were lost`
-        : `Data on ${name} is corrupt`;
-      add("data_damaged", [name], `${what}: ${damage}`);
+    if (damage !== null && isFilesReport(damage)) {
+      const detail = `Data files on ${name} were lost: ${damage}`;
+      found.push({ code: "data_damaged", nodes: [name], detail, remedy: lostFilesRemedy });
+    } else if (damage !== null) {
+      add("data_damaged", [name], `Data on ${name} is corrupt: ${damage}`);
     }
     if (shortage !== null) add("disk_full", [name], `The disk of ${name} is full: ${shortage}`);
     if (clockProblem !== null) add("clock_wrong", [name], `${name}: ${clockProblem}`);
@@ -221,7 +190,11 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
   found.push(...switchoverProblems(facts), ...fencingProblems(facts));
   found.push(...standbyProblems(facts), ...quotaProblems(facts), ...jobProblems(facts, found));
   const rankOf = (code: Finding["code"]) => problemCodes.indexOf(code);
-  return found.sort((left, right) => rankOf(left.code) - rankOf(right.code)).map((
-    { code, ...rest },
-  ) => ({ code, severity: rankOf(code) <= rankOf("disk_full") ? "critical" : "warning", ...rest }));
+  return found.sort((left, right) => rankOf(left.code) - rankOf(right.code)).map(completed);
+}
+
+function completed({ code, remedy = problemTable[code], ...rest }: Finding): ClusterProblem {
+  const { severity } = problemTable[code];
+  const { nextStep, runbook } = remedy;
+  return { code, severity, ...rest, nextStep, runbook: `docs/runbooks/${runbook}` };
 }

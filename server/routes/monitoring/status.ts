@@ -20,12 +20,14 @@ import type { QueueGauges } from "../queues/queue_gauges.ts";
 import type { RequestServer } from "../../pipeline/request_server.ts";
 import { SharedBody } from "../../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../../telemetry/metrics.ts";
+import { problemCodes } from "../../telemetry/problem_table.ts";
 import { ProcessSampler } from "../../telemetry/process_sampler.ts";
 import { machineAdvice, machineLoad, machineState } from "../../http/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
 import { isSecondary, secondaryRoles } from "../../wire/roles.ts";
 import { productVersion } from "../../wire/version.ts";
 import { linksInTime, linkStatistics } from "../admin/links.ts";
+import type { ClusterSurvey } from "./overview.ts";
 import { fencingFigures, standbyFigures } from "./overview_figures.ts";
 
 /** Time for which `/metrics` waits for the state of the cluster. */
@@ -113,7 +115,7 @@ export const statusSchema = objectSchema("Status", {
 });
 
 /** Routes that show the node. */
-export function statusRoutes(server: RequestServer, queues: QueueGauges) {
+export function statusRoutes(server: RequestServer, queues: QueueGauges, survey: ClusterSurvey) {
   const { clock, closing } = server.context;
   const startedAt = new Date(clock.wallMicros() / 1_000).toISOString();
   const startedAtMs = clock.monotonicMs();
@@ -186,12 +188,12 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges) {
           return exchange.answer(
             200,
             metricsContentType,
-            await readMetrics(server, sampler, queues.statistics(exchange)),
+            await readMetrics(server, { sampler, survey }, queues.statistics(exchange)),
           );
         }
         const nowMs = clock.monotonicMs();
         if (shared === undefined || nowMs - shared.madeAtMs >= sharedMs) {
-          const body = readMetrics(server, sampler, queues.statistics(exchange))
+          const body = readMetrics(server, { sampler, survey }, queues.statistics(exchange))
             .then((text) => new SharedBody("metrics", { contentType: metricsContentType, text }));
           shared = { madeAtMs: nowMs, body };
         }
@@ -211,16 +213,17 @@ type NodeTotals =
 
 async function readMetrics(
   server: NodeTotals,
-  sampler: ProcessSampler,
+  { sampler, survey }: { readonly sampler: ProcessSampler; readonly survey: ClusterSurvey },
   queues: Promise<object>,
 ): Promise<string> {
   const { node, config, clock } = server.context;
-  const [{ encryption, lagMs, jobs }, cluster, links, load, gauges] = await Promise.all([
+  const [{ encryption, lagMs, jobs }, cluster, links, load, gauges, health] = await Promise.all([
     machineState(server.context),
     clusterStatistics(server.context),
     linksInTime(server.context, clock.monotonicMs() + viewMsMax),
     machineLoad(server),
     queues,
+    healthStatistics(survey, clock.monotonicMs() + viewMsMax),
   ]);
   const [[, statistics], ...further] = load.statistics;
   const { delayMs, excessLagMs } = standbyFigures(node) ?? {};
@@ -229,6 +232,7 @@ async function readMetrics(
     ...statistics,
     ...treeStatistics(statistics),
     ...cluster,
+    ...health,
     ...linkStatistics(links),
     buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
     valueSizeBytesMax: config.valueSizeBytesMax,
@@ -255,6 +259,15 @@ async function readMetrics(
     process: { ...sampler.statistics(), coreCount: load.cores.count },
     thread: Object.fromEntries(load.threads.map((thread) => [thread.name, thread])),
   }, further.map(([name, figures]) => [name, ownStatistics(figures)]));
+}
+
+/** Returns the state of every problem, as the overview reports it. */
+async function healthStatistics(survey: ClusterSurvey, deadlineMs: number): Promise<object> {
+  const overview = await survey.overview(deadlineMs, { isOperator: true })
+    .catch(ignore(ShardError));
+  if (overview === undefined) return {};
+  const found = new Set(overview.problems.map(({ code }) => code));
+  return { problem: Object.fromEntries(problemCodes.map((code) => [code, found.has(code)])) };
 }
 
 /** Returns the state of every job, so that each series exists before its first failure. */

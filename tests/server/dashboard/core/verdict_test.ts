@@ -1,11 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { problemCodes } from "../../../../server/routes/monitoring/overview_problems.ts";
-import {
-  answerQuestions,
-  judge,
-  nextStep,
-  runbookOf,
-} from "../../../../server/dashboard/core/verdict.js";
+import { answerQuestions, judge } from "../../../../server/dashboard/core/verdict.js";
 
 const gibibyte = 2 ** 30;
 
@@ -86,17 +80,6 @@ for (const [state, given, tone, headline] of verdicts) {
   });
 }
 
-Deno.test("nextStep() knows a step for every problem that a node can report", () => {
-  for (const code of problemCodes) equal(/log of the node/.test(nextStep({ code })), false, code);
-});
-
-Deno.test("runbookOf() names a runbook that exists for every problem", () => {
-  for (const code of problemCodes) {
-    match(runbookOf({ code }), /runbooks/, code);
-    Deno.statSync(new URL(`../../../../${runbookOf({ code })}`, import.meta.url));
-  }
-});
-
 const answersTo = (given: object) =>
   answerQuestions(overview(given)).map(({ answer }) => answer.replaceAll("\u00a0", " "));
 
@@ -149,10 +132,4 @@ Deno.test("answerQuestions() does not call the copy of a silent node up to date"
   const shards = { count: 1, copies: 3, latest: { shard: 1, node: "node2", lagMs: 0 } };
   equal(answerQuestions(overview({ shards }))[1].detail, "all replicas are up to date");
   match(answerQuestions(overview({ shards, nodes: silent }))[1].detail, /reachable replicas/);
-});
-
-Deno.test("Lost files get other advice than corruption", () => {
-  const lost = { code: "data_damaged", detail: "Data files on a were lost: NODE was deleted" };
-  equal(runbookOf(lost), "docs/runbooks/deleted_files.md");
-  equal(nextStep(lost).startsWith("Do not restart"), true);
 });
