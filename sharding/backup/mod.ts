@@ -159,7 +159,11 @@ export { offerOf } from "../router/transaction_steps.ts";
 export { runWhenAdmitted } from "./shard_command.ts";
 export { commitWriteFence } from "./write_fences.ts";
 export { readOnlyError, type WriteFence } from "../shard/model/write_fence.ts";
-export type { CommandResult } from "../shard/model/command_result.ts";
+export {
+  type AppliedResult,
+  type CommandResult,
+  newestCommittedVersion,
+} from "../shard/model/command_result.ts";
 
 // Replay: importing archived writes into the shards of a standby.
 

@@ -10,7 +10,7 @@
  */
 import type { NodeId, PeerChannel } from "../../../consensus/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
-import type { CommandResult } from "../../../sharding/backup/mod.ts";
+import { type AppliedResult, newestCommittedVersion } from "../../../sharding/backup/mod.ts";
 
 /** A request to pause writes. On the wire. */
 export interface PauseRequest {
@@ -50,10 +50,9 @@ export class WritePause {
   #acknowledgedVersion = 0;
   #isStopping = false;
 
-  readonly #onResult = (result: CommandResult): void => {
+  readonly #onResult = (result: AppliedResult): void => {
     this.#runningCount--;
-    if (result.outcome !== "committed") return;
-    this.#acknowledgedVersion = Math.max(this.#acknowledgedVersion, result.version);
+    this.#acknowledgedVersion = Math.max(this.#acknowledgedVersion, newestCommittedVersion(result));
   };
   readonly #onFailure = (): void => void this.#runningCount--;
 
@@ -92,7 +91,7 @@ export class WritePause {
   }
 
   /** Counts a write as running until it settles. */
-  track(write: Promise<CommandResult>): void {
+  track(write: Promise<AppliedResult>): void {
     this.#runningCount++;
     write.then(this.#onResult, this.#onFailure);
   }

@@ -230,6 +230,20 @@ export function readSizeOf(result: AppliedResult | undefined): number {
   return sizeBytes;
 }
 
+/** Returns the newest version that a result has committed, or 0 if it has committed none. */
+export function newestCommittedVersion(result: AppliedResult | undefined): number {
+  switch (result?.outcome) {
+    case "committed":
+      return result.version;
+    case "decided":
+      return newestCommittedVersion(result.result);
+    case "batch":
+      return result.results.reduce((max, one) => Math.max(max, newestCommittedVersion(one)), 0);
+    default:
+      return 0;
+  }
+}
+
 /** Returns a failure with the position of its mutation, if that is known. */
 export function withPosition(failure: CommandResult, position: number | undefined): PartResult {
   return position === undefined ? failure : { ...failure, position };

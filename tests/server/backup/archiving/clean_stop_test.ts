@@ -385,3 +385,24 @@ Deno.test(
     ok(clock.monotonicMs() - startMs < 1_000);
   },
 );
+
+Deno.test("a witness reports the batches that were acknowledged while the archiver was down", async () => {
+  const cluster = await StoppingCluster.open({
+    names: ["a", "b"],
+    joiners: { w: { role: "witness" } },
+    archiving: ["a"],
+  });
+  await cluster.run(15_000);
+  cluster.kill("a");
+  await cluster.run(10_000);
+  const { node, soon } = cluster.member("b");
+  const value = { bytes: new Uint8Array(1), contentType: "text/plain" };
+  const operations = ["1", "2", "3"].map((key) => ({ op: "set", key, value } as const));
+  const results = await cluster.world.scheduler.until(node.database.batch(operations, soon));
+  for (const [index, one] of results.entries()) {
+    ok(one.kind === "write" && one.result.outcome === "committed");
+    cluster.acknowledged.set(operations[index].key, one.result.version);
+  }
+  await cluster.stop({ w: 0 });
+  await checkComplaint(cluster, /no node that uses this archive/);
+});
