@@ -94,6 +94,8 @@ export class SimMember {
       /** Set for a further thread. */
       readonly machine?: string;
       readonly role?: MemberRole;
+      readonly zone?: string;
+      readonly apiUrl?: string;
       readonly archives?: readonly ArchiveTarget[];
       /** As `--peer-protocol`. */
       readonly protocolVersion?: number;
@@ -118,6 +120,8 @@ export class SimMember {
       replicaCount,
       machine,
       role = "data",
+      zone = "",
+      apiUrl = "",
       archives,
       protocolVersion,
       standby,
@@ -176,7 +180,7 @@ export class SimMember {
       cluster: {
         ...way,
         transport,
-        introduction: () => ({ role, zone: "", peerAddress: advertised, apiUrl: "", machine }),
+        introduction: () => ({ role, zone, peerAddress: advertised, apiUrl, machine }),
       },
       onFatal: (error) => fatal.push(error),
     });

@@ -7,9 +7,14 @@ import { ArchiveError } from "../../../storage/mod.ts";
 import { drawJob } from "../cluster/resharding_operator.ts";
 import { drawOne } from "../configuration/configuration.ts";
 import { documentPrefix } from "./documents.ts";
-import type { StrikeName } from "./plan.ts";
+import type { Plan, StrikeName } from "./plan.ts";
 import { archiveUrl, type Site } from "./sites.ts";
 import { type Stage, unlessCoded } from "./stage.ts";
+
+/** The part of a run that its faults need. */
+export interface FaultStage extends Pick<Stage, "sites" | "primary" | "standby" | "note"> {
+  readonly plan: Pick<Plan, "strikes">;
+}
 
 /** Where a fault strikes, and for how long. */
 interface Target {
@@ -19,7 +24,7 @@ interface Target {
 }
 
 /** Each resolves once its fault has ended. */
-const strikes: Record<StrikeName, (stage: Stage, target: Target) => Promise<unknown>> = {
+const strikes: Record<StrikeName, (stage: FaultStage, target: Target) => Promise<unknown>> = {
   "crash of a node": (_, { site, node, forMs }) => site.restart(forMs, [node]),
   "crash of a cluster": (_, { site, forMs }) => site.restart(forMs),
   "restart of a node": async (_, { site, node, forMs }) => {
@@ -95,11 +100,11 @@ const strikes: Record<StrikeName, (stage: Stage, target: Target) => Promise<unkn
 
 /** Starts the faults of a plan, and keeps track of the work in the background. */
 export class Faults {
-  readonly #stage: Stage;
+  readonly #stage: FaultStage;
   readonly #background: Promise<unknown>[] = [];
   #isActive = false;
 
-  constructor(stage: Stage) {
+  constructor(stage: FaultStage) {
     this.#stage = stage;
   }
 

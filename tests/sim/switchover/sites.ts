@@ -7,6 +7,7 @@ import { ok } from "node:assert/strict";
 import type { ArchiveStatus } from "../../../server/backup/archiving/archive_admin.ts";
 import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import type { Node } from "../../../server/node/node.ts";
+import type { MemberRole } from "../../../server/node/mod.ts";
 import type { NodeConfig } from "../../../server/node/node_config.ts";
 import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
@@ -70,6 +71,15 @@ export interface SiteOptions {
   /** The archive that it writes, and the one that it follows; `archiveUrl` by default. */
   readonly archive?: string;
   readonly follow?: string;
+  /** Returns the settings in which a node differs from the others. */
+  nodeOptionsOf?(name: string): SiteNodeOptions;
+}
+
+/** The settings of one node. */
+export interface SiteNodeOptions extends Pick<SiteOptions, "isArchiving"> {
+  readonly role?: MemberRole;
+  readonly zone?: string;
+  readonly apiUrl?: string;
 }
 
 /** What the clusters share. */
@@ -144,7 +154,8 @@ export class Sites {
 /** One cluster. */
 export class Site {
   readonly name: string;
-  readonly names: readonly string[];
+  /** Its nodes, running or not. */
+  names: readonly string[];
   readonly members = new Map<string, SimMember>();
   readonly hub: MemoryHub;
   /** Each is called with a node that has lost power, or its connections to the clients. */
@@ -157,7 +168,12 @@ export class Site {
   archiveFault: "failing" | "hanging" | "unmounted" | undefined;
   /** Delays or fails single calls of this cluster to the archives. */
   beforeArchiveCall: ((method: keyof ObjectStore, name: string) => Promise<void>) | undefined;
+  /** Receives the log events of its nodes. */
+  onLog: ((node: string, event: string) => void) | undefined;
   readonly #sites: Sites;
+  readonly #founders: readonly string[];
+  /** For each node that was added later, the member through which it joins. */
+  readonly #joins = new Map<string, string>();
   #options: SiteOptions;
   readonly #images = new Map<string, DiskImage>();
 
@@ -168,6 +184,7 @@ export class Site {
       ? [options.lone.name]
       : Array.from({ length: options.nodeCount ?? 1 }, (_, index) => `${name}${index}`)
         .flatMap((node) => options.hasThreads ? [node, `${node}.2`] : [node]);
+    this.#founders = this.names.filter((one) => !one.includes("."));
     this.hub = new MemoryHub(sites.clock, { delayMs: options.peerDelayMs ?? 1 });
     this.#sites = sites;
     this.#options = options;
@@ -176,6 +193,19 @@ export class Site {
   /** Changes the flags for the next start of its nodes. */
   configure(options: SiteOptions): void {
     this.#options = { ...this.#options, ...options };
+  }
+
+  /** Starts a new node, which joins through a member. */
+  join(name: string, through: string): Promise<void> {
+    this.names = [...this.names, name];
+    this.#joins.set(name, through);
+    return this.start(name);
+  }
+
+  /** Kills a node for good. */
+  retire(name: string): void {
+    this.kill(name);
+    this.names = this.names.filter((other) => other !== name);
   }
 
   /** Starts a node, on its disk if it has one. */
@@ -196,8 +226,9 @@ export class Site {
       hasRootToken,
       archive: target = archiveUrl,
       follow = archiveUrl,
+      nodeOptionsOf: _nodeOptionsOf,
       ...options
-    } = { ...this.#options, ...changed };
+    } = { ...this.#options, ...this.#options.nodeOptionsOf?.(name), ...changed };
     const archive = {
       target,
       store: this.#storeOf(target, name),
@@ -208,13 +239,18 @@ export class Site {
     // Nodes draw their random numbers from the count, so it is shared between the clusters.
     const own = { ...world, hub: this.hub, startCount: world.startCount++ };
     const [machine] = name.split(".");
-    const founders = foundersOf(this.names.filter((one) => !one.includes(".")));
+    const join = this.#joins.get(name);
+    const founders = lone || join ? undefined : foundersOf(this.#founders);
     const member = await SimMember.open(own, name, this.#images.get(name), {
       ...options,
       ...drawn && this.#drawProcess(drawn),
-      logger: trace &&
-        { log: (_, event, fields) => trace(`  ${name} ${event} ${JSON.stringify(fields)}`) },
-      ...machine === name ? { founders: lone ? undefined : founders } : { machine, join: machine },
+      logger: {
+        log: (_, event, fields) => {
+          trace?.(`  ${name} ${event} ${JSON.stringify(fields)}`);
+          this.onLog?.(name, event);
+        },
+      },
+      ...machine === name ? { founders, join } : { machine, join: machine },
       bootstrap: checksArchive ? { archives: [archive] } : undefined,
       segmentSizeBytes: options.segmentSizeBytes ?? 262_144,
       archives: isArchiving ? [archive].concat(secondArchive ?? []) : [],
