@@ -72,6 +72,7 @@ export { Trash } from "./model/trash.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { EncryptedStore } from "./archive/encrypted_store.ts";
 export { checkStore, type Duty, probeAccess } from "./archive/store_check.ts";
+export { type AsOfOptions, type LaterChanges, readArchiveAsOf } from "./archive/archive_as_of.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";
 export { Lineage, predecessorOf } from "./archive/lineage.ts";
 export { verifyArchive, verifySegment } from "./archive/verify.ts";

@@ -19,11 +19,14 @@ import { resolve } from "node:path";
 import { archiveUrl, policyParameters, withoutPolicy } from "../config/archive_url.ts";
 import {
   ArchiveError,
+  type AsOfOptions,
   EncryptedStore,
   FolderStore,
   isArchiveName,
   isTimelineName,
+  type LaterChanges,
   type ObjectStore,
+  readArchiveAsOf,
   S3Store,
   withoutForeignObjects,
 } from "../node/mod.ts";
@@ -72,6 +75,8 @@ export interface OpenedStore {
   /** The `HOST:PORT` at which a bucket is asked. */
   readonly address?: string;
   readonly region?: string;
+  /** Set if `store` shows an earlier time: the same with the later metadata, for revocations. */
+  readonly withLaterMetadata?: ObjectStore;
 }
 
 /** The variables of the environment that a bucket with fixed keys may need. */
@@ -93,22 +98,54 @@ const forms = "write file:///FOLDER or s3://BUCKET/PREFIX?region=REGION";
  * @throws {ArchiveError} `invalid_archive`, with what to do. @throws {ConfigError} for a key file.
  */
 export function openStore(url: string, access: StoreAccess): OpenedStore {
-  const keys = keysOf(access);
-  const { clock = new SystemClock() } = access;
-  const { store, ...place } = url.startsWith("s3:")
-    ? openBucket(withoutPolicy(url), access, clock)
-    : openFolder(withoutPolicy(archiveUrl(url)), access, clock);
+  const { store, asArchive, ...place } = openLocation(url, access);
+  return { store: asArchive(store), ...place };
+}
+
+/**
+ * Opens a versioned bucket for reading, as it was at an earlier time. This lists all its versions.
+ *
+ * @throws {ArchiveError} @throws {ConfigError} for a key file.
+ */
+export async function openStoreAsOf(
+  url: string,
+  access: StoreAccess,
+  options: AsOfOptions,
+): Promise<OpenedStore & { readonly changes: LaterChanges }> {
+  const { store: bucket, asArchive, ...place } = openLocation(url, access);
+  if (!(bucket instanceof S3Store)) {
+    const advice =
+      "a directory has no earlier versions; only an S3 bucket with versioning can be " +
+      "read as of a time";
+    throw refused(url, advice);
+  }
+  const { store, withLaterMetadata, changes } = await readArchiveAsOf(bucket, options);
   return {
-    store: new EncryptedStore(withoutForeignObjects(store), {
-      keys,
-      random: secureRandom,
-      clock,
-    }),
+    store: asArchive(store),
+    withLaterMetadata: asArchive(withLaterMetadata),
+    changes,
     ...place,
   };
 }
 
 type Opened = Omit<OpenedStore, "store"> & { readonly store: ObjectStore };
+
+/** Returns the plain store, and a function that adds the encryption and hides the objects of other programs. */
+function openLocation(
+  url: string,
+  access: StoreAccess,
+): Opened & { asArchive(store: ObjectStore): EncryptedStore } {
+  const keys = keysOf(access);
+  const { clock = new SystemClock() } = access;
+  const opened = url.startsWith("s3:")
+    ? openBucket(withoutPolicy(url), access, clock)
+    : openFolder(withoutPolicy(archiveUrl(url)), access, clock);
+  return {
+    ...opened,
+    asArchive: (store) =>
+      new EncryptedStore(withoutForeignObjects(store), { keys, random: secureRandom, clock }),
+  };
+}
 
 function openFolder(url: string, { directory = "." }: StoreAccess, clock: Clock): Opened {
   const unknown = /^file:[^?]+\?([\w-]+)=/.exec(url)?.[1];

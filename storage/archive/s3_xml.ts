@@ -26,10 +26,10 @@ export function localNameOf(element: S3Element): string {
   return element?.name.slice(element.name.indexOf(":") + 1) ?? "";
 }
 
-/** Returns the child elements with a name. */
-export function childrenOf(parent: S3Element, name: string): readonly XmlElement[] {
+/** Returns the child elements with one of some names, in document order. */
+export function childrenOf(parent: S3Element, ...names: string[]): readonly XmlElement[] {
   return parent?.children.filter((child): child is XmlElement =>
-    child instanceof XmlElement && localNameOf(child) === name
+    child instanceof XmlElement && names.includes(localNameOf(child))
   ) ?? [];
 }
 

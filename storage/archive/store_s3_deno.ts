@@ -10,8 +10,11 @@
  * @module
  */
 import { createHash } from "node:crypto";
+import { unescape } from "node:querystring";
+import { isDeepStrictEqual } from "node:util";
 import { AwsClient } from "npm:aws4fetch@1.0.20";
 import { type Clock, type Random, requestGate } from "../env/mod.ts";
+import type { ObjectVersion, VersionedStore } from "./archive_as_of.ts";
 import { CopyPacer } from "./copy_pacer.ts";
 import { LifecycleRules } from "./lifecycle_rules.ts";
 import {
@@ -92,6 +95,8 @@ const transientCodes = new Set([
   "RequestTimeout",
 ]);
 
+const missingCodes = new Set(["NoSuchKey", "NoSuchVersion"]);
+
 /** Codes that reject the credentials with a status other than 401 or 403. */
 const staleTokenCodes = new Set(["ExpiredToken", "InvalidToken", "TokenRefreshRequired"]);
 
@@ -121,8 +126,16 @@ const adviceOf: Readonly<Record<string, string | undefined>> = {
     "the secret key (AWS_SECRET_ACCESS_KEY, or that of the profile) is wrong, or a proxy changes the host or path",
 };
 
+const versioningAdvice = "the store must support versioning and ListObjectVersions";
+
+/** Takes precedence for a request that concerns versions. */
+const versionAdviceOf: Readonly<Record<string, string | undefined>> = {
+  AccessDenied: "the credentials must allow s3:ListBucketVersions and s3:GetObjectVersion",
+  NotImplemented: versioningAdvice,
+};
+
 /** Keeps objects in a bucket. */
-export class S3Store implements ObjectStore {
+export class S3Store implements ObjectStore, VersionedStore {
   readonly remarks: Set<string> = new Set();
   respondedAtMs: number | undefined;
   readonly #options: S3Options;
@@ -181,11 +194,7 @@ export class S3Store implements ObjectStore {
       for (const entry of childrenOf(xml, "Contents")) {
         const name = fieldOf(entry, "Key").slice(start.length);
         // rclone ignores `start-after` if no object has that name.
-        if (isSafeName(name) && name > (after ?? "")) {
-          const coldClass = coldClasses.find((one) => one === fieldOf(entry, "StorageClass"));
-          const sizeBytes = Number(fieldOf(entry, "Size"));
-          found.push({ name, sizeBytes, ...coldClass && { coldClass } });
-        }
+        if (isSafeName(name) && name > (after ?? "")) found.push(listedObject(name, entry));
       }
       if (fieldOf(xml, "IsTruncated").trim() !== "true") {
         // Some services list directory by directory, which is not the order of the names.
@@ -199,6 +208,51 @@ export class S3Store implements ObjectStore {
         throw new ArchiveError("store_refused", message);
       }
       position = { "continuation-token": token };
+    }
+  }
+
+  async getVersion(name: string, versionId: string): Promise<Uint8Array | undefined> {
+    const request = { method: "GET", name, query: { versionId } } as const;
+    const { status, bytes } = await this.#call(`read a version of ${name}`, request);
+    return status === 404 ? undefined : bytes;
+  }
+
+  async *listVersions(): AsyncGenerator<readonly ObjectVersion[]> {
+    const { prefix, bucket, listedCountMax = 1_000 } = this.#options;
+    const unsupported = (reason: string): ArchiveError =>
+      new ArchiveError(
+        "store_refused",
+        `Cannot list the versions in the bucket ${bucket}: ${reason}; ${versioningAdvice}`,
+      );
+    let position: Record<string, string> = {};
+    for (;;) {
+      // Without an encoding, XML cannot carry every key, and a page may end at one of another program.
+      const options = { "encoding-type": "url", "max-keys": String(listedCountMax), prefix };
+      const query = { versions: "", ...options, ...position };
+      const { xml } = await this.#call("list the versions", { method: "GET", query });
+      if (childrenOf(xml, "Contents").length > 0) {
+        throw unsupported("it lists only current objects");
+      }
+      const isEncoded = fieldOf(xml, "EncodingType") === "url";
+      const decoded = (key: string): string => isEncoded ? unescape(key.replaceAll("+", " ")) : key;
+      const page = childrenOf(xml, "Version", "DeleteMarker").map((entry) => ({
+        ...listedObject(decoded(fieldOf(entry, "Key")).slice(prefix.length), entry),
+        versionId: fieldOf(entry, "VersionId") || "null",
+        modifiedAtMs: Date.parse(fieldOf(entry, "LastModified")),
+        isDeleteMarker: localNameOf(entry) === "DeleteMarker",
+      }));
+      if (page.some(({ modifiedAtMs }) => Number.isNaN(modifiedAtMs))) {
+        throw unsupported("a version has no valid timestamp");
+      }
+      yield page;
+      if (fieldOf(xml, "IsTruncated").trim() !== "true") return;
+      const key = decoded(fieldOf(xml, "NextKeyMarker"));
+      const versionId = fieldOf(xml, "NextVersionIdMarker");
+      const next = { "key-marker": key, ...versionId && { "version-id-marker": versionId } };
+      if (key === "" || isDeepStrictEqual(next, position)) {
+        throw unsupported("a truncated listing has no new marker");
+      }
+      position = next;
     }
   }
 
@@ -237,7 +291,7 @@ export class S3Store implements ObjectStore {
       if (isSuccess && isConfirmed(request, response)) return response;
       const code = fieldOf(xml, "Code");
       if (
-        status === 404 && code === "NoSuchKey" && request.name !== undefined &&
+        status === 404 && missingCodes.has(code) && request.name !== undefined &&
         request.body === undefined
       ) return response;
       // Temporary credentials may have expired. Retry at once if their source has new ones.
@@ -247,8 +301,12 @@ export class S3Store implements ObjectStore {
         if (await this.#credentials(credentials) !== credentials) continue;
       }
       const isNotS3 = isSuccess || (status === 404 && code === "");
+      const { versions, versionId } = request.query ?? {};
+      const versionAdvice = (versions ?? versionId) === undefined
+        ? undefined
+        : versionAdviceOf[code];
       const isTransient = isNotS3 || status === 0 || status === 408 || status === 429 ||
-        status >= 500 ||
+        (status >= 500 && versionAdvice === undefined) ||
         transientCodes.has(code);
       if (isTransient && attempt < attemptCountMax) {
         await clock.sleep(firstBackoffMs * 2 ** (attempt - 1) * (0.5 + random.fraction()));
@@ -257,7 +315,7 @@ export class S3Store implements ObjectStore {
       const advice = locationAdvice(response, this.#options) ??
         (isNotS3
           ? "this is not an S3 response: check the endpoint and any proxies in front of it"
-          : adviceOf[code]);
+          : versionAdvice ?? adviceOf[code]);
       const found = status === 0
         ? new TextDecoder().decode(bytes)
         : `${status} ${code} ${fieldOf(xml, "Message")}`.trim();
@@ -351,14 +409,20 @@ function isSafeName(name: string): boolean {
   return /^[\w./-]+$/.test(name) && !name.split("/").some((part) => part === "." || part === "..");
 }
 
+function listedObject(name: string, entry: S3Element): StoredObject {
+  const coldClass = coldClasses.find((one) => one === fieldOf(entry, "StorageClass"));
+  return { name, sizeBytes: Number(fieldOf(entry, "Size")), ...coldClass && { coldClass } };
+}
+
 /** Tells whether a 2xx response to a put, a copy or a listing is that of S3. Reads are verified by checksums instead. */
 function isConfirmed(
-  { method, name, body }: S3Request,
+  { method, name, body, query }: S3Request,
   { headers, bytes, xml }: S3Response,
 ): boolean {
   if (body !== undefined) return headers.has("etag") && bytes.length === 0;
   if (method === "PUT") return /^(CopyObject|Error$)/.test(localNameOf(xml));
-  return name !== undefined || localNameOf(xml).startsWith("ListBucket");
+  return name !== undefined || localNameOf(xml).startsWith("ListBucket") ||
+    (query?.versions !== undefined && localNameOf(xml).startsWith("ListVersions"));
 }
 
 function encryptionHeaders({ encryption }: S3Options): Record<string, string> {

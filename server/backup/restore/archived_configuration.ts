@@ -30,6 +30,8 @@ import { inheritedSettings, lastSnapshots } from "../policy/inheritance.ts";
 export interface ConfigurationRequest {
   /** The archive itself, not a view with a pending log. */
   readonly store: ObjectStore;
+  /** Where to look for tokens that were revoked or rotated, if `store` shows an earlier time. */
+  readonly revocationStore?: ObjectStore;
   /** The timeline or long-term backup, with a trailing "/". */
   readonly folder: string;
   readonly pendingLog?: string;
@@ -108,13 +110,14 @@ export function tokenReport(tokens: readonly MadeToken[], reason: string): strin
  * @param snapshots.newest The content of the history's `last` snapshot; undefined if that is corrupt.
  */
 async function chooseTokens(
-  { store, nowMicros, withoutTokens, cache }: ConfigurationRequest,
+  request: ConfigurationRequest,
   { atTarget, newest, last }: {
     readonly atTarget?: Configuration;
     readonly newest?: Configuration;
     readonly last?: ListedConfiguration;
   },
 ): Promise<Pick<ArchivedConfiguration, "tokens" | "hasEnded"> & { readonly omissions: string[] }> {
+  const { revocationStore: store = request.store, nowMicros, withoutTokens, cache } = request;
   const current = new Map(newest?.tokens.map((token) => [token.id, token]));
   let corrupt = newest === undefined ? last : undefined;
   const mayHaveTokens = corrupt !== undefined || current.size > 0;

@@ -22,6 +22,7 @@ import {
 import { timelineUrl } from "../../config/archive_url.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { type PlacedTime, placeTime } from "./archive_clock.ts";
+import { versionsAdvice } from "./archive_options.ts";
 import { CliError } from "../support/cli_error.ts";
 import { localTimeText, readMoment, withLocalTimes } from "../support/moment_argument.ts";
 import { shellWord } from "../support/output.ts";
@@ -76,7 +77,8 @@ async function chooseMoment(
 ): Promise<FoundMoment> {
   const periods = targets.periods.filter(({ restorableSpans }) => restorableSpans.length > 0);
   if (periods.length === 0) {
-    const reason = `there is no complete full backup in ${archive.past ?? "it"}`;
+    const reason = `there is no complete full backup in ${archive.past ?? "it"}` +
+      versionsAdvice(archive.target);
     throw new UncoveredError(`Cannot restore from ${archive.target}: ${reason}`);
   }
   // A name such as "yesterday" takes precedence over the time that it spells.

@@ -6,11 +6,13 @@
 import type { Command } from "commander";
 import { isAbsolute, resolve } from "node:path";
 import { archiveUrl, withoutPolicy } from "../../config/archive_url.ts";
+import { momentHint, parseMoment } from "../../wire/times.ts";
 import type { ObjectStore } from "../../node/mod.ts";
 import { noKeyId } from "../../../storage/env/mod.ts";
-import type { OpenedStore } from "../../archive/open_store.ts";
+import type { OpenedStore, StoreAccess } from "../../archive/open_store.ts";
 import { usageError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
+import { localVersion } from "../support/moment_argument.ts";
 import { withQuery } from "../support/key_argument.ts";
 import { ageText, shellOptions, shellWord } from "../support/output.ts";
 import {
@@ -33,6 +35,8 @@ export interface TargetOptions extends ServerVerbOptions {
 export interface ArchiveOptions extends TargetOptions, KeyOptions {
   readonly from?: string;
   readonly keyFile?: string;
+  /** In microseconds since the Unix epoch. */
+  readonly archiveAsOf?: number;
 }
 
 /** Adds `--target` and the options of a server. */
@@ -67,6 +71,26 @@ export function withArchiveOrServer(command: Command): Command {
   return excludes(command, "--from", ["--url", ...credentialFlags]);
 }
 
+/** Adds `--archive-as-of` to a command that has `--from`, and only reads the archive. */
+export function withArchiveAsOf(command: Command): Command {
+  command.option(
+    "--archive-as-of <time>",
+    "read a versioned S3 bucket as it was at this time, before its objects were deleted or overwritten",
+    readAsOfTime,
+  );
+  return requires(command, ["--archive-as-of"], ["--from"]);
+}
+
+function readAsOfTime(text: string): number {
+  const nowMs = Date.now();
+  const time = parseMoment(text.trim(), nowMs) ?? localVersion(text, nowMs);
+  if (time !== undefined) return time;
+  throw usageError(
+    `Invalid --archive-as-of ${JSON.stringify(text)}: use a time such as "yesterday 14:05", ` +
+      `"10 minutes ago" or 2026-12-03T14:05:00Z${momentHint(text)}`,
+  );
+}
+
 /**
  * Opens the archive of `--from`. Without it, that of the cluster, from this machine.
  *
@@ -79,15 +103,19 @@ export async function openArchive(
 ): Promise<OpenedStore & { readonly own?: string }> {
   const keyFile = options.keyFile ?? io.environment("ANKYLO_ARCHIVE_KEY_FILE");
   const archive = options.from === undefined ? await archiveOf(io, options) : undefined;
-  const { openStore } = await import("../../archive/open_store.ts");
-  const opened = openStore(archive?.url ?? archive?.target ?? options.from ?? "", {
+  const url = archive?.url ?? archive?.target ?? options.from ?? "";
+  const access: StoreAccess = {
     // The cluster's URL is complete: without an endpoint it means AWS, whatever this shell says.
     environment: (name) =>
       archive?.url && name.startsWith("AWS_ENDPOINT_URL") ? undefined : io.environment(name),
     directory: givenPath(io, "."),
     keyFile: keyFile === undefined || keyFile === noKeyId ? keyFile : givenPath(io, keyFile),
     encryptionKeyFile: keyFileOf(io, options),
-  });
+  };
+  const { archiveAsOf: atMicros } = options;
+  const opened = atMicros === undefined
+    ? (await import("../../archive/open_store.ts")).openStore(url, access)
+    : await (await import("./archive_as_of.ts")).openArchiveAsOf(io, url, { ...access, atMicros });
   if (
     archive === undefined && options.target !== undefined &&
     targetOf(options.target) !== opened.target
@@ -95,6 +123,14 @@ export async function openArchive(
     throw usageError("--from and --target refer to different archives");
   }
   return { ...opened, own: archive?.past };
+}
+
+/** Returns the advice for a bucket in which no backup was found, or "". */
+export function versionsAdvice(target: string): string {
+  return target.startsWith("s3:")
+    ? "; if the backups were deleted or overwritten in a versioned bucket, give an earlier time " +
+      "with --archive-as-of"
+    : "";
 }
 
 /** Returns the key files among the options, for a command that is printed. */

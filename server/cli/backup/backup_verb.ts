@@ -18,6 +18,8 @@ import {
   openArchive,
   openForReading,
   type TargetOptions,
+  versionsAdvice,
+  withArchiveAsOf,
   withArchiveOrServer,
   withTarget,
 } from "./archive_options.ts";
@@ -36,6 +38,7 @@ import {
   printJson,
   printPairs,
   printTable,
+  shellOptions,
   shellWord,
   sizeText,
 } from "../support/output.ts";
@@ -77,9 +80,10 @@ function addReading(command: Command, io: CliIo): void {
   const list = command
     .command("list", { isDefault: true })
     .description("list backups and the recovery window");
-  withExamples(withArchiveOrServer(list), [
+  withExamples(withArchiveAsOf(withArchiveOrServer(list)), [
     "backup",
     "backup list --from s3://shop/backup --output json",
+    'backup list --from s3://shop/backup --archive-as-of "yesterday 14:05"',
   ]);
   list.action(async (options: ArchiveOptions) => {
     const view = await backupsOf(io, options);
@@ -91,7 +95,7 @@ function addReading(command: Command, io: CliIo): void {
     .command("info")
     .description("show the details of a backup")
     .argument("<name>", "backup name, or a unique suffix of it");
-  withExamples(withArchiveOrServer(info), ["backup info 7c1d"]);
+  withExamples(withArchiveAsOf(withArchiveOrServer(info)), ["backup info 7c1d"]);
   info.action(async (name: string, options: ArchiveOptions) => {
     const backup = findBackup(await backupsOf(io, options), name);
     if (options.output === "json") return await printJson(io, backup);
@@ -103,7 +107,7 @@ function addUpkeep(command: Command, io: CliIo): void {
   const verify = command
     .command("verify")
     .description("read the entire archive and report corrupt or missing objects");
-  withExamples(withArchiveOrServer(verify), [
+  withExamples(withArchiveAsOf(withArchiveOrServer(verify)), [
     "backup verify",
     "backup verify --from file:///backup",
   ]);
@@ -325,7 +329,10 @@ async function backupsOf(io: CliIo, options: ArchiveOptions): Promise<BackupsVie
     const { readBackups } = await import("../../archive/backups_view.ts");
     const view = await readBackups(await openForReading(io, options));
     if (view.past !== "") return view;
-    throw new CliError("not_found", `No archive found at ${view.target}`);
+    throw new CliError(
+      "not_found",
+      `No archive found at ${view.target}${versionsAdvice(view.target)}`,
+    );
   }
   const { target } = await archiveOf(io, options);
   return await clientOf(io, options).json<BackupsView>(
@@ -361,8 +368,10 @@ async function printBackups(
   for (const { past, to } of restorable) {
     const from = older.length === 0 ? options.from ?? url : timelineUrl(url, `${past}/`);
     const moment = `--to "${localTimeText(parseTime(to ?? "") ?? 0)}"`;
-    const keys = keyFileOptions(options);
-    await io.write(`ankylo restore --from ${shellWord(from)}${keys} ${moment} --data-dir DIR\n`);
+    const { archiveAsOf } = options;
+    const asOf = archiveAsOf === undefined ? undefined : localTimeText(archiveAsOf);
+    const access = keyFileOptions(options) + shellOptions({ "archive-as-of": asOf });
+    await io.write(`ankylo restore --from ${shellWord(from)}${access} ${moment} --data-dir DIR\n`);
   }
 }
 

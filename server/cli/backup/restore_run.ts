@@ -60,6 +60,7 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
   if (dataDir !== undefined) {
     const configuration = await readConfiguration({
       store: opened.store,
+      revocationStore: opened.withLaterMetadata,
       folder: past.folder,
       pendingLog,
       to: version,

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { OpenedStore } from "../../archive/open_store.ts";
 import type { ObjectStore } from "../../node/mod.ts";
 import { choicesText, findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive } from "./archive_options.ts";
@@ -26,7 +27,7 @@ export interface RestoreSource {
 /** An archive that has a recovery target. */
 export interface OpenSource extends Omit<RestoreSource, "store"> {
   /** Without the pending log. */
-  readonly opened: OpenArchive;
+  readonly opened: OpenArchive & Pick<OpenedStore, "withLaterMetadata">;
   readonly archive: OpenArchive & { readonly url: string };
 }
 

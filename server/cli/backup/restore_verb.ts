@@ -10,13 +10,13 @@
  * @module
  */
 import type { Command } from "commander";
-import { withArchive } from "./archive_options.ts";
+import { withArchive, withArchiveAsOf } from "./archive_options.ts";
 import type { CliIo } from "../cli_io.ts";
 import { momentHelp } from "../support/moment_argument.ts";
 import { wholeNumber, withExamples } from "../support/verb_options.ts";
 import { settingBounds } from "../../config/settings.ts";
 import type { RestoreOptions } from "./restore_run.ts";
-import { excludes } from "../support/argument_checks.ts";
+import { excludes, requires } from "../support/argument_checks.ts";
 
 export function defineRestore(command: Command, io: CliIo): void {
   command
@@ -57,9 +57,10 @@ export function defineRestore(command: Command, io: CliIo): void {
       "-y, --yes",
       "skip the confirmation prompt; required for --delete-new without a terminal",
     );
-  withExamples(withArchive(command), [
+  withExamples(withArchiveAsOf(withArchive(command)), [
     "restore --from file:///backup --to 14:05 --data-dir ./restored",
     "restore --from s3://bucket/shop --to latest --data-dir ./restored --shards 4",
+    "restore --from s3://bucket/shop --archive-as-of 14:05 --to latest --data-dir ./restored",
     'restore --to "yesterday 18:00" --prefix city/FR/ --diff',
     'restore --to "yesterday 18:00" --prefix city/FR/',
     "restore --to 14:05 --key user/1",
@@ -67,6 +68,8 @@ export function defineRestore(command: Command, io: CliIo): void {
   ]);
   excludes(command, "--all", ["--prefix", "--key", "--data-dir"]);
   excludes(command, "--diff", ["--dry-run"]);
+  // Otherwise the nodes would read the archive themselves.
+  requires(command, ["--archive-as-of"], ["--data-dir", "--prefix", "--key", "--all", "--dry-run"]);
   command.action(async (options: RestoreOptions) => {
     const { runRestore } = await import("./restore_run.ts");
     await runRestore(io, options);

@@ -1,129 +1,26 @@
 import { deepEqual, doesNotMatch, equal, match, ok, rejects } from "node:assert/strict";
 import { openStore } from "../../../server/archive/open_store.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { type Duty, probeAccess } from "../../../storage/mod.ts";
+import { probeAccess } from "../../../storage/mod.ts";
 import { untilHolds } from "../../cluster/cluster_life.ts";
 import { freePorts } from "../../support/free_ports.ts";
+import { dutiesOfPolicies, exportCredentials } from "../../support/s3_policies.ts";
 import { isLongRun, isSweep } from "../../support/share.ts";
 import { cli, withNode } from "../cli/harness.ts";
 import { assertOutcomes } from "../pipeline/role_outcomes.ts";
-
-type Grant = readonly [action: string, resource: string];
-
-const environment: Record<string, string> = { AWS_ACCESS_KEY_ID: "a", AWS_SECRET_ACCESS_KEY: "b" };
-const encryption = "&sse=aws:kms&sse_kms_key_id=alias/backup";
-
-function grantsOf(policy: string): Grant[] {
-  const page = Deno.readTextFileSync(new URL("../../../docs/reference/s3.md", import.meta.url));
-  const statements: { Action: string[]; Resource: string }[] =
-    JSON.parse(page.split(`### ${policy}`)[1].split(/```(?:json)?/)[1]).Statement;
-  return statements.flatMap(({ Action, Resource }) =>
-    Action.map((action): Grant => [action, Resource.replace("arn:aws:s3:::BUCKET", "")])
-  );
-}
-
-/**
- * A bucket that enforces the manual's policies, and requires server-side encryption. The nodes of a test share their
- * environment, so the path of the endpoint selects the policy. Like rclone, it ignores `start-after`.
- */
-class Bucket implements AsyncDisposable {
-  readonly policies = new Map(["Writer", "Follower", "Reader"].map((one) => [one, grantsOf(one)]));
-  /** The keys of all uploads, and of the objects in Glacier. */
-  readonly uploads: string[] = [];
-  cold: readonly string[] = [];
-  /** The header with which a lifecycle rule is announced. */
-  expiration = "NotImplemented";
-  requiresEncryption = true;
-  readonly objects = new Map<string, Uint8Array<ArrayBuffer>>();
-  readonly #server = Deno.serve(
-    { hostname: "127.0.0.1", port: 0, onListen() {} },
-    async (request) => this.#respond(request, await request.bytes().catch(() => new Uint8Array())),
-  );
-
-  url(policy: string, parameters = encryption): string {
-    return `s3://shop/PREFIX?endpoint=http://127.0.0.1:${this.#server.addr.port}/${policy}${parameters}`;
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.#server.shutdown();
-  }
-
-  #respond({ url, method, headers }: Request, body: Uint8Array<ArrayBuffer>): Response {
-    const { pathname, searchParams } = new URL(url);
-    const [policy, key] = pathname.slice(1).split("/shop/");
-    const allows = (wanted: string, path: string): boolean =>
-      (this.policies.get(policy) ?? []).some(([action, resource]) =>
-        action === `s3:${wanted}` && new RegExp(`^${resource.replace("*", ".*")}$`).test(path)
-      );
-    const error = (status: number, code: string) =>
-      new Response(`<Error><Code>${code}</Code></Error>`, { status });
-    const denied = error(403, "AccessDenied");
-    const isEncrypted = headers.get("x-amz-server-side-encryption") === "aws:kms" &&
-      headers.get("x-amz-server-side-encryption-aws-kms-key-id") === "alias/backup";
-    if (this.requiresEncryption && isEncrypted !== (method === "PUT")) return denied;
-    if (key === "") {
-      const entries = [...this.objects].filter(([name]) =>
-        name.startsWith(searchParams.get("prefix") ?? "")
-      )
-        .map(([name, { length }]) =>
-          `<Contents><Key>${name}</Key><Size>${length}</Size>` +
-          `<StorageClass>${
-            this.cold.includes(name) ? "GLACIER" : "GLACIER_IR"
-          }</StorageClass></Contents>`
-        );
-      return allows("ListBucket", "")
-        ? new Response(`<ListBucketResult>${entries.join("")}</ListBucketResult>`)
-        : denied;
-    }
-    if (!allows(`${method[0]}${method.slice(1).toLowerCase()}Object`, `/${key}`)) return denied;
-    if (method === "GET") {
-      if (this.cold.includes(key)) return error(403, "InvalidObjectState");
-      if (this.objects.has(key)) return new Response(this.objects.get(key));
-      return allows("ListBucket", "") ? error(404, "NoSuchKey") : denied;
-    }
-    if (method === "DELETE") {
-      this.objects.delete(key);
-      return new Response(null, { status: 204 });
-    }
-    const source = headers.get("x-amz-copy-source")?.slice("/shop/".length);
-    const content = source === undefined ? body : this.objects.get(source);
-    if (content === undefined) return error(404, "NoSuchKey");
-    this.objects.set(key, content);
-    this.uploads.push(key);
-    return new Response(source && "<CopyObjectResult/>", {
-      headers: { etag: '"1"', "x-amz-expiration": this.expiration },
-    });
-  }
-}
-
-/** Gives the credentials to the nodes in this process. */
-function exportCredentials(): Disposable {
-  const cleanup = new DisposableStack();
-  for (const [name, value] of Object.entries(environment)) {
-    cleanup.adopt(
-      Deno.env.get(name),
-      (old) => old === undefined ? Deno.env.delete(name) : Deno.env.set(name, old),
-    );
-    Deno.env.set(name, value);
-  }
-  return cleanup;
-}
+import { environment, grantsOf, MockBucket } from "./mock_bucket.ts";
 
 function open(url: string): ReturnType<typeof openStore> {
   return openStore(url, { environment: (name) => environment[name] });
 }
 
 Deno.test("each S3 policy passes its probes, and fails them without any one permission", async () => {
-  await using bucket = new Bucket();
-  const duties: Record<string, Duty[]> = {
-    Writer: ["follow", "register", "fence", "archive"],
-    Follower: ["follow", "register", "fence"],
-    Reader: ["follow"],
-  };
-  for (const [policy, grants] of [...bucket.policies]) {
+  await using bucket = new MockBucket();
+  for (const [policy, duties] of dutiesOfPolicies) {
+    const grants = grantsOf(policy);
     const { store } = open(bucket.url(policy));
     const probe = async (): Promise<void> => {
-      for (const duty of duties[policy]) await probeAccess(store, duty);
+      for (const duty of duties) await probeAccess(store, duty);
     };
     await probe();
     deepEqual(await store.list(""), []);
@@ -135,7 +32,7 @@ Deno.test("each S3 policy passes its probes, and fails them without any one perm
 });
 
 Deno.test("puts and copies request server-side encryption, also through the complete URL", async () => {
-  await using bucket = new Bucket();
+  await using bucket = new MockBucket();
   const [first, second] = ["0", "1"].map((digit) => `revoked/${digit.repeat(16)}`);
   await rejects(
     open(bucket.url("Writer", "")).store.put(first, new Uint8Array(1)),
@@ -150,8 +47,8 @@ Deno.test("puts and copies request server-side encryption, also through the comp
 Deno.test("clusters and commands work under the S3 policies, and find the primary", {
   ignore: !isLongRun,
 }, async () => {
-  await using bucket = new Bucket();
-  using _credentials = exportCredentials();
+  await using bucket = new MockBucket();
+  using _credentials = exportCredentials(environment);
   const on = (url: string, ...args: string[]) => cli([...args, "--url", url], { environment });
   const passes = async (url: string, ...args: string[]): Promise<string> => {
     const { exitCode, stdout, stderr } = await on(url, ...args);
@@ -222,8 +119,8 @@ Deno.test("clusters and commands work under the S3 policies, and find the primar
 Deno.test("lifecycle rules fail the checks, and an old cold backup blocks no restore", {
   ignore: !isSweep,
 }, async () => {
-  await using bucket = new Bucket();
-  using _credentials = exportCredentials();
+  await using bucket = new MockBucket();
+  using _credentials = exportCredentials(environment);
   const archive = `${bucket.url("Writer")}&keep=365d`;
   await withNode(async (run, _, folder) => {
     const backUpAndCheck = async (): Promise<string> => {
@@ -274,8 +171,8 @@ Deno.test("lifecycle rules fail the checks, and an old cold backup blocks no res
 Deno.test("a standby accepts policy parameters, and its promotion keeps the encryption", {
   ignore: !isSweep,
 }, async () => {
-  await using bucket = new Bucket();
-  using _credentials = exportCredentials();
+  await using bucket = new MockBucket();
+  using _credentials = exportCredentials(environment);
   bucket.requiresEncryption = false;
   await withNode(async (primary) => {
     await primary(["put", "k", "1"]);
@@ -303,8 +200,8 @@ Deno.test("a standby accepts policy parameters, and its promotion keeps the encr
 Deno.test("an API restore of the latest state succeeds, and lists the timeline that it lacks", {
   ignore: !isSweep,
 }, async () => {
-  await using bucket = new Bucket();
-  using _credentials = exportCredentials();
+  await using bucket = new MockBucket();
+  using _credentials = exportCredentials(environment);
   const archive = bucket.url("Writer");
   await withNode(async (run) => {
     await run(["put", "k", "1"]);
@@ -316,7 +213,7 @@ Deno.test("an API restore of the latest state succeeds, and lists the timeline t
     archive,
     replaceCluster: "any",
   });
-  for (const key of bucket.uploads) if (!key.includes("past/")) bucket.objects.delete(key);
+  for (const key of bucket.uploads) if (!key.includes("past/")) bucket.versions.delete(key);
   await withNode(async (run, { url }) => {
     const headers = { "content-type": "application/json" };
     const request = { method: "POST", headers, body: JSON.stringify({ from: archive }) };

@@ -323,3 +323,45 @@ function failsWith(code: string, text: string): (error: unknown) => boolean {
     return true;
   };
 }
+
+const versionsPage = (content: string) => () =>
+  new Response(`<ListVersionsResult>${content}</ListVersionsResult>`);
+
+Deno.test("S3Store lists versions from encoded markers, and reads one that is gone as missing", async () => {
+  const fields = "<Key>db%2Fa</Key><LastModified>1970-01-01T00:00:01.000Z</LastModified>";
+  await withAnswers([
+    versionsPage(
+      "<EncodingType>url</EncodingType><IsTruncated>true</IsTruncated>" +
+        "<NextKeyMarker>db/a+%01%2B</NextKeyMarker><NextVersionIdMarker>1+</NextVersionIdMarker>" +
+        `<DeleteMarker>${fields}<VersionId>2</VersionId></DeleteMarker><Version>${fields}</Version>`,
+    ),
+    versionsPage(""),
+    () => new Response(xml("NoSuchVersion"), { status: 404 }),
+  ], async (store, _clock, seen) => {
+    const common = { name: "a", sizeBytes: 0, modifiedAtMs: 1_000 };
+    deepEqual((await Array.fromAsync(store.listVersions())).flat(), [
+      { ...common, versionId: "2", isDeleteMarker: true },
+      { ...common, versionId: "null", isDeleteMarker: false },
+    ]);
+    ok(seen[1].endsWith("&key-marker=db%2Fa+%01%2B&version-id-marker=1%2B"), seen[1]);
+    equal(await store.getVersion("a", "1+"), undefined);
+    equal(seen[2], "GET /backups/db/a versionId=1%2B");
+  });
+});
+
+Deno.test("S3Store refuses a store that cannot list versions", async () => {
+  const answers = [
+    () => new Response(xml("NotImplemented"), { status: 501 }),
+    () => new Response("<ListBucketResult><Contents/></ListBucketResult>"),
+    versionsPage("<Version><Key>db/a</Key></Version>"),
+    versionsPage("<IsTruncated>true</IsTruncated>"),
+    versionsPage("<IsTruncated>true</IsTruncated><NextKeyMarker>db/a</NextKeyMarker>"),
+  ];
+  for (const answer of answers) {
+    await withAnswers([answer], (store) =>
+      rejects(
+        Array.fromAsync(store.listVersions()),
+        failsWith("store_refused", "must support versioning"),
+      ));
+  }
+});
