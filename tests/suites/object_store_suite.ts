@@ -19,7 +19,7 @@ export function objectStoreSuite(
   name: string,
   make: () => StoreUnderTest | Promise<StoreUnderTest>,
 ): void {
-  for (const [criterion, run] of Object.entries(tests)) {
+  for (const [criterion, run] of Object.entries(objectStoreContract)) {
     Deno.test(`${name} ${criterion}`, async () => {
       const under = await make();
       try {
@@ -44,7 +44,8 @@ async function namesIn(store: ObjectStore, prefix: string, after?: string): Prom
     .map(({ name }) => name);
 }
 
-const tests: Record<string, (store: ObjectStore) => Promise<void>> = {
+/** The tests, by name. Each needs an empty store. */
+export const objectStoreContract: Record<string, (store: ObjectStore) => Promise<void>> = {
   "put() keeps objects of every size, and list() tells the sizes": async (store) => {
     const sizes = [0, 1, 65_535, 65_536, 65_537, 300_000];
     for (const size of sizes) await store.put(`p/${size}`, bytesOf(size));

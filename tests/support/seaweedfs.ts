@@ -5,20 +5,13 @@
  */
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { AwsClient } from "npm:aws4fetch@1.0.20";
-import { until } from "../cluster/cluster_life.ts";
 import { freePorts } from "./free_ports.ts";
 import { findProgram } from "./programs.ts";
 import { RunningProcess } from "./running_process.ts";
+import { type S3Server, untilStoring } from "./s3_server.ts";
 
 /** Undefined if it is not installed. `.ci/run sweep` installs it. */
 export const weedProgram: string | undefined = findProgram("weed");
-
-/** A running server. */
-export interface SeaweedServer extends AsyncDisposable {
-  readonly endpoint: string;
-  readonly credentials: { readonly accessKeyId: string; readonly secretAccessKey: string };
-}
 
 /**
  * Starts a server in a folder, and waits until a new bucket accepts objects.
@@ -29,7 +22,7 @@ export async function startSeaweed(
   folder: string,
   bucket: string,
   { host = "127.0.0.1" }: { readonly host?: string } = {},
-): Promise<SeaweedServer> {
+): Promise<S3Server> {
   const [accessKey, secretKey] = ["test", crypto.randomUUID()];
   const identities = [{
     name: "test",
@@ -59,21 +52,12 @@ export async function startSeaweed(
       rmSync(`${tmpdir()}/seaweedfs-${part}-grpc-${ports[index + 4]}.sock`, { force: true });
     }
   };
-  const endpoint = `http://${host}:${ports[0]}`;
   const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
-  const client = new AwsClient({ ...credentials, service: "s3", region: "us-east-1", retries: 0 });
-  const put = async (path: string, body?: string): Promise<boolean> => {
-    const signal = AbortSignal.timeout(30_000);
-    const response = await client.fetch(`${endpoint}/${path}`, { method: "PUT", body, signal });
-    await response.bytes();
-    return response.ok;
+  const server = {
+    endpoint: `http://${host}:${ports[0]}`,
+    credentials,
+    [Symbol.asyncDispose]: stop,
   };
-  try {
-    const isReady = () => put(bucket).then(() => put(`${bucket}/ready`, "x")).catch(() => false);
-    await until("SeaweedFS to store an object", isReady, { waitMsMax: 120_000, pollMs: 200 });
-  } catch (error) {
-    await stop();
-    throw new Error(process.lines.slice(-30).join("\n"), { cause: error });
-  }
-  return { endpoint, credentials, [Symbol.asyncDispose]: stop };
+  await untilStoring(server, { process, bucket });
+  return server;
 }

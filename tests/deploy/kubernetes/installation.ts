@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { sh } from "../../support/programs.ts";
-import type { SeaweedServer } from "../../support/seaweedfs.ts";
+import type { S3Server } from "../../support/s3_server.ts";
 import { eventually } from "../trials.ts";
 import type { Network } from "./cluster.ts";
 import { type Pod, PodWatch } from "./pod_watch.ts";
@@ -30,7 +30,7 @@ export interface ClusterView {
 /** What the installations of a trial share. */
 export interface Surroundings {
   readonly logFolder: string;
-  readonly store: SeaweedServer;
+  readonly store: S3Server;
 }
 
 /** The limit of every wait. It is meant for a step that hangs, not for a slow machine. */
@@ -39,7 +39,7 @@ export const waitMsMax = 600_000;
 /** The state that the steps of a scenario pass on. */
 export class Installation implements AsyncDisposable {
   readonly namespace: string;
-  readonly store: SeaweedServer;
+  readonly store: S3Server;
   readonly watch: PodWatch;
   readonly workload: Workload = new Workload();
   /** It has no name, so the server derives the identity that owns its leases. */
