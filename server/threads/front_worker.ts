@@ -5,13 +5,9 @@
  *
  * @module
  */
-import {
-  garbageChecks,
-  onBrokenInvariant,
-  ServingClock,
-  shrinkHeap,
-} from "../../storage/env/mod.ts";
+import { garbageChecks, onBrokenInvariant, ServingClock } from "../../storage/env/mod.ts";
 import { garbageBound, garbageLimits, withReserved } from "../admission/garbage_bound.ts";
+import { heapRelease } from "../admission/heap_release.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
@@ -52,10 +48,14 @@ function run({ setup, ends, address }: FrontStart): void {
   const heap = withReserved(front.server.memory.work);
   const boundGarbage = garbageBound(clock, { ...garbageLimits.http, memory }, heap);
   garbageChecks.add(boundGarbage);
+  // Loading the modules has grown the heap, and no request is waiting yet.
+  const releaseHeap = heapRelease(clock, { memory, work: front.server.memory.work });
   setInterval(() => {
     const limitBytes = commons?.memoryLimit[0] || memory.plan.limitBytes;
     if (limitBytes !== memory.plan.limitBytes) memory.plan = memoryPlan(limitBytes);
-    if (!front.server.hasNewFigures) return;
+    const { hasNewFigures } = front.server;
+    releaseHeap(hasNewFigures);
+    if (!hasNewFigures) return;
     front.tellFigures();
     boundGarbage();
   }, figuresMs);
@@ -81,8 +81,6 @@ function run({ setup, ends, address }: FrontStart): void {
   });
   port.handle("shutdown", async () => await (await listener).shutdown());
   port.handle("idle", () => front.idle());
-  // Loading the modules has grown the heap, and no request is waiting yet.
-  shrinkHeap();
 }
 
 globalThis.addEventListener("message", (event) => run((event as MessageEvent<FrontStart>).data));
