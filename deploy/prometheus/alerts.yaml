@@ -1,8 +1,8 @@
 # Alert rules. `runbook` is a path relative to the repository root.
 # `severity: page` needs immediate attention; `ticket` can wait until the next working day.
 #
-# The labels `cluster`, `job` and `namespace` identify a cluster, and every alert keeps them. If one
-# Prometheus scrapes several clusters, their targets must differ in at least one of the three.
+# The labels `cluster`, `job`, `namespace` and `app_kubernetes_io_name` (the Helm chart's pod label)
+# identify a cluster, and every alert keeps them. The targets of two clusters must differ in at least one.
 groups:
   - name: ankylo
     rules:
@@ -10,15 +10,24 @@ groups:
         # Under any other job name, a target counts as a node if it served Ankylo's metrics in the last week.
         expr: |
           up{job="ankylo"} == 0
-            or (up == 0 and on (cluster, job, namespace, instance) last_over_time(ankylo_build_info[7d]))
+            or (up == 0 and on (cluster, job, namespace, app_kubernetes_io_name, instance) last_over_time(ankylo_build_info[7d]))
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is down"
           runbook: docs/runbooks/replace_a_node.md
 
+      # No problem was found, but one could have been missed. `ankylo status` gives the reason.
+      - alert: AnkyloHealthUnknown
+        expr: ankylo_health{state="unknown"} == 1
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot confirm that its cluster is healthy"
+          runbook: docs/runbooks/slow_node.md
+
       - alert: AnkyloMemberLost
-        expr: min by (cluster, job, namespace, member) (ankylo_member_alive) == 0
+        expr: min by (cluster, job, namespace, app_kubernetes_io_name, member) (ankylo_member_alive) == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -26,7 +35,7 @@ groups:
           runbook: docs/runbooks/replace_a_node.md
 
       - alert: AnkyloMemberRelayed
-        expr: max by (cluster, job, namespace, member) (ankylo_member_relayed) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name, member) (ankylo_member_relayed) == 1
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -44,8 +53,8 @@ groups:
       # A replica that cannot load its first snapshot has no lag in seconds.
       - alert: AnkyloMemberBehind
         expr: |
-          max by (cluster, job, namespace, member) (ankylo_member_lag_entries) > 1000
-            unless min by (cluster, job, namespace, member) (ankylo_member_alive) == 0
+          max by (cluster, job, namespace, app_kubernetes_io_name, member) (ankylo_member_lag_entries) > 1000
+            unless min by (cluster, job, namespace, app_kubernetes_io_name, member) (ankylo_member_alive) == 0
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -53,7 +62,7 @@ groups:
           runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloNoLeader
-        expr: min by (cluster, job, namespace, instance) (ankylo_raft_leader_known) == 0
+        expr: min by (cluster, job, namespace, app_kubernetes_io_name, instance) (ankylo_raft_leader_known) == 0
         for: 30s
         labels: { severity: page }
         annotations:
@@ -87,7 +96,7 @@ groups:
           runbook: docs/runbooks/disk_full.md
 
       - alert: AnkyloOldVersionsKept
-        expr: ankylo_watermark_age_seconds > 3600 unless on (cluster, job, namespace, instance) ankylo_watermark_holder{kind="retention"} == 1
+        expr: ankylo_watermark_age_seconds > 3600 unless on (cluster, job, namespace, app_kubernetes_io_name, instance) ankylo_watermark_holder{kind="retention"} == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -118,7 +127,7 @@ groups:
           runbook: docs/runbooks/certificates.md#renew
 
       - alert: AnkyloDiskSlow
-        expr: histogram_quantile(0.99, sum by (cluster, job, namespace, instance, le) (rate(ankylo_disk_sync_duration_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (cluster, job, namespace, app_kubernetes_io_name, instance, le) (rate(ankylo_disk_sync_duration_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -152,7 +161,7 @@ groups:
           runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloLeaderChangesOften
-        expr: max by (cluster, job, namespace, group) (changes(ankylo_raft_term[15m])) > 5
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name, group) (changes(ankylo_raft_term[15m])) > 5
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} leader elections in 15 minutes"
@@ -161,8 +170,8 @@ groups:
       - alert: AnkyloRequestsFail
         # Probes are excluded: followers normally return 503 for /leader, and successful probes dilute the ratio.
         expr: |
-          sum by (cluster, job, namespace, instance) (rate(ankylo_http_requests_total{class="5xx", operation!~"getLive|getReady|getReplicasReady|getLeader|getPrimary|getReplica|getMetrics|etcdHealth|etcdVersion|etcdHealthCheck|etcdHealthWatch"}[5m]))
-            > 0.01 * sum by (cluster, job, namespace, instance) (rate(ankylo_http_requests_total{operation!~"getLive|getReady|getReplicasReady|getLeader|getPrimary|getReplica|getMetrics|etcdHealth|etcdVersion|etcdHealthCheck|etcdHealthWatch"}[5m]))
+          sum by (cluster, job, namespace, app_kubernetes_io_name, instance) (rate(ankylo_http_requests_total{class="5xx", operation!~"getLive|getReady|getReplicasReady|getLeader|getPrimary|getReplica|getMetrics|etcdHealth|etcdVersion|etcdHealthCheck|etcdHealthWatch"}[5m]))
+            > 0.01 * sum by (cluster, job, namespace, app_kubernetes_io_name, instance) (rate(ankylo_http_requests_total{operation!~"getLive|getReady|getReplicasReady|getLeader|getPrimary|getReplica|getMetrics|etcdHealth|etcdVersion|etcdHealthCheck|etcdHealthWatch"}[5m]))
         for: 5m
         labels: { severity: page }
         annotations:
@@ -190,8 +199,8 @@ groups:
 
       - alert: AnkyloReplicasDiffer
         expr: |
-          max by (cluster, job, namespace, instance) (ankylo_job_failing{kind="replica_consistency"}) == 1
-            or max by (cluster, job, namespace, instance) (increase(ankylo_comparison_differences_total[1h])) > 0
+          max by (cluster, job, namespace, app_kubernetes_io_name, instance) (ankylo_job_failing{kind="replica_consistency"}) == 1
+            or max by (cluster, job, namespace, app_kubernetes_io_name, instance) (increase(ankylo_comparison_differences_total[1h])) > 0
         for: 1m
         labels: { severity: page }
         annotations:
@@ -200,8 +209,8 @@ groups:
 
       - alert: AnkyloStandbyStalled
         expr: |
-          max by (cluster, job, namespace, instance) (ankylo_job_failing{kind="standby_replay"}) == 1
-            or max by (cluster, job, namespace, instance) (ankylo_job_stalled{kind="standby_replay"}) == 1
+          max by (cluster, job, namespace, app_kubernetes_io_name, instance) (ankylo_job_failing{kind="standby_replay"}) == 1
+            or max by (cluster, job, namespace, app_kubernetes_io_name, instance) (ankylo_job_stalled{kind="standby_replay"}) == 1
         for: 1m
         labels: { severity: page }
         annotations:
@@ -257,7 +266,7 @@ groups:
 
       # Every data node reports all queues. Those without a label of their own are summed.
       - alert: AnkyloQueueHasDeadJobs
-        expr: max by (cluster, job, namespace, queue) (ankylo_queue_dead_jobs) > 0
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name, queue) (ankylo_queue_dead_jobs) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -265,7 +274,7 @@ groups:
           runbook: docs/runbooks/background_jobs.md#a-queue-is-late-or-has-dead-jobs
 
       - alert: AnkyloQueueHasRefusedJobs
-        expr: max by (cluster, job, namespace, queue) (ankylo_queue_refused_jobs) > 0
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name, queue) (ankylo_queue_refused_jobs) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -273,7 +282,7 @@ groups:
           runbook: docs/runbooks/background_jobs.md#a-queue-has-refused-jobs
 
       - alert: AnkyloQueueLate
-        expr: max by (cluster, job, namespace, queue) (ankylo_queue_oldest_age_seconds) > 900
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name, queue) (ankylo_queue_oldest_age_seconds) > 900
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -284,7 +293,7 @@ groups:
   - name: ankylo_archive
     rules:
       - alert: AnkyloArchiveLate
-        expr: max by (cluster, job, namespace, target) (ankylo_archive_rpo_seconds) > 120
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name, target) (ankylo_archive_rpo_seconds) > 120
         for: 5m
         labels: { severity: page }
         annotations:
@@ -293,8 +302,8 @@ groups:
 
       - alert: AnkyloArchiveNotProtected
         expr: |
-          max by (cluster, job, namespace, target) (max_over_time(ankylo_archive_protected[7d]))
-            unless max by (cluster, job, namespace, target) (ankylo_archive_protected) == 1
+          max by (cluster, job, namespace, app_kubernetes_io_name, target) (max_over_time(ankylo_archive_protected[7d]))
+            unless max by (cluster, job, namespace, app_kubernetes_io_name, target) (ankylo_archive_protected) == 1
         for: 1h
         labels: { severity: page }
         annotations:
@@ -303,15 +312,15 @@ groups:
 
       - alert: AnkyloBackupMissing
         expr: |
-          time() - max by (cluster, job, namespace, target) (ankylo_archive_last_full_time)
-            and max by (cluster, job, namespace, target) (ankylo_archive_full_overdue_seconds) > 86400
+          time() - max by (cluster, job, namespace, app_kubernetes_io_name, target) (ankylo_archive_last_full_time)
+            and max by (cluster, job, namespace, app_kubernetes_io_name, target) (ankylo_archive_full_overdue_seconds) > 86400
         labels: { severity: ticket }
         annotations:
           summary: "The last full backup in {{ $labels.target }} is {{ $value | humanizeDuration }} old"
           runbook: docs/runbooks/restore.md#archiving-lags
 
       - alert: AnkyloDrillFailed
-        expr: max by (cluster, job, namespace, target) (ankylo_archive_drill_failed) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name, target) (ankylo_archive_drill_failed) == 1
         labels: { severity: page }
         annotations:
           summary: "The restore drill for {{ $labels.target }} failed"
@@ -321,7 +330,7 @@ groups:
   - name: links
     rules:
       - alert: AnkyloLinkStopped
-        expr: max by (cluster, job, namespace, link) (ankylo_link_state{state=~"down|refused|paused"}) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name, link) (ankylo_link_state{state=~"down|refused|paused"}) == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -330,8 +339,8 @@ groups:
 
       - alert: AnkyloLinkLate
         expr: |
-          max by (cluster, job, namespace, link) (ankylo_link_lag_seconds) > 60
-            and max by (cluster, job, namespace, link) (ankylo_link_state{state="running"}) == 1
+          max by (cluster, job, namespace, app_kubernetes_io_name, link) (ankylo_link_lag_seconds) > 60
+            and max by (cluster, job, namespace, app_kubernetes_io_name, link) (ankylo_link_state{state="running"}) == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -339,7 +348,7 @@ groups:
           runbook: docs/runbooks/links.md
 
       - alert: AnkyloLinkDiffers
-        expr: max by (cluster, job, namespace, link) (ankylo_link_differing_keys) > 0
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name, link) (ankylo_link_differing_keys) > 0
         for: 1m
         labels: { severity: ticket }
         annotations:
@@ -350,7 +359,7 @@ groups:
   - name: problems
     rules:
       - alert: AnkyloOracleUnreachable
-        expr: max by (cluster, job, namespace) (ankylo_problem{code="oracle_unreachable"}) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="oracle_unreachable"}) == 1
         for: 1m
         labels: { severity: page }
         annotations:
@@ -358,7 +367,7 @@ groups:
           runbook: docs/runbooks/broken_link.md
 
       - alert: AnkyloCertificateExpired
-        expr: max by (cluster, job, namespace) (ankylo_problem{code="certificate_expired"}) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="certificate_expired"}) == 1
         for: 0m
         labels: { severity: page }
         annotations:
@@ -366,7 +375,7 @@ groups:
           runbook: docs/runbooks/certificates.md#renew
 
       - alert: AnkyloNotArchiving
-        expr: max by (cluster, job, namespace) (ankylo_problem{code="not_archiving"}) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="not_archiving"}) == 1
         for: 1m
         labels: { severity: page }
         annotations:
@@ -374,7 +383,7 @@ groups:
           runbook: docs/runbooks/restore.md#archiving-lags
 
       - alert: AnkyloDiskFull
-        expr: max by (cluster, job, namespace) (ankylo_problem{code="disk_full"}) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="disk_full"}) == 1
         for: 1m
         labels: { severity: page }
         annotations:
@@ -382,7 +391,7 @@ groups:
           runbook: docs/runbooks/disk_full.md
 
       - alert: AnkyloStandbyPaused
-        expr: max by (cluster, job, namespace) (ankylo_problem{code="standby_paused"}) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="standby_paused"}) == 1
         for: 60m
         labels: { severity: ticket }
         annotations:
@@ -390,7 +399,7 @@ groups:
           runbook: docs/runbooks/background_jobs.md#a-standby-is-stalled-or-late
 
       - alert: AnkyloSettingsDiffer
-        expr: max by (cluster, job, namespace) (ankylo_problem{code="settings_differ"}) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="settings_differ"}) == 1
         for: 60m
         labels: { severity: ticket }
         annotations:
@@ -398,7 +407,7 @@ groups:
           runbook: docs/runbooks/upgrade.md#restart-each-node
 
       - alert: AnkyloSinglePointOfFailure
-        expr: max by (cluster, job, namespace) (ankylo_problem{code="single_point_of_failure"}) == 1
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="single_point_of_failure"}) == 1
         for: 30m
         labels: { severity: ticket }
         annotations:

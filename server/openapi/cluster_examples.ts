@@ -225,6 +225,12 @@ export const clusterExamples: Examples = {
         lastDrill: null,
       }],
       problems: [],
+      verdict: {
+        state: "healthy",
+        headline: "Healthy, single node",
+        detail: "The data is not replicated",
+      },
+      backupVerdict: { state: "healthy", headline: "Up to date", detail: "Fully archived" },
     },
   },
   getSeries: {

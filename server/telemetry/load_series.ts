@@ -49,7 +49,7 @@ export interface LoadSeriesConfig {
 /** Measures the load, step by step, until it is closed. */
 export class LoadSeries {
   readonly #config: LoadSeriesConfig;
-  readonly #steps: Load[] = [];
+  #steps: Load[] = [];
   #before: { readonly atMs: number; readonly counts: LoadCounts };
   readonly #task: PeriodicTask;
 
@@ -83,13 +83,16 @@ export class LoadSeries {
     const { clock, stepMs, stepCount } = this.#config;
     // A timer may fire a moment early.
     const step = Math.round(clock.wallMicros() / 1_000 / stepMs);
+    const newest = this.#steps.at(-1)?.step ?? -Infinity;
+    // A late timer has taken this step already, so the counts since then go into the next one.
+    if (step === newest) return;
+    // The clock was set back. Steps only rise, so the earlier ones move back with it.
+    if (step < newest) {
+      this.#steps = this.#steps.map((load) => ({ ...load, step: load.step + step - 1 - newest }));
+    }
     const before = this.#before;
     const now = this.#before = this.#sample();
     const spanMs = Math.max(1, now.atMs - before.atMs);
-    const newest = this.#steps.at(-1)?.step ?? -Infinity;
-    // The clock was set back: steps only rise, so the old ones go.
-    if (step < newest) this.#steps.length = 0;
-    if (step === newest) return;
     const grown = (name: "readCount" | "writeCount") =>
       rounded((now.counts[name] - before.counts[name]) * 1_000 / spanMs);
     const slowest = (name: "readTimes" | "writeTimes") =>
@@ -155,9 +158,12 @@ export function loadColumns(
     clientErrors: emptyColumn(),
   };
   for (const load of [own, ...others].flat()) {
-    const place = load.step - lastStep + stepCount - 1;
-    if (place < 0 || place >= stepCount) continue;
-    const values = { ...load, ...load.failures };
+    const place = Math.min(load.step - lastStep, 0) + stepCount - 1;
+    if (place < 0) continue;
+    // A later step has its rates shown once it is complete, but its failures at once: a clock may be far ahead.
+    const values: Partial<Record<keyof LoadColumns, number | null>> = load.step > lastStep
+      ? { ...load.failures }
+      : { ...load, ...load.failures };
     for (const name of columnNames) {
       const [sum, value] = [columns[name][place], values[name] ?? null];
       if (value === null) continue;

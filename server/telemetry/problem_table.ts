@@ -36,6 +36,8 @@ export type ProblemDefinition = Remedy & Alerting & {
   readonly condition: string;
   /** A metric with details, without `ankylo_`. Every problem also has a series of `ankylo_problem`. */
   readonly metric?: string;
+  /** True if the verdict on the backups reports it too. */
+  readonly isAboutBackups?: boolean;
 };
 
 const table = {
@@ -106,6 +108,7 @@ const table = {
   },
   not_archiving: {
     severity: "critical",
+    isAboutBackups: true,
     condition: "A promoted cluster cannot begin its timeline, so its writes have no backup",
     metric: "job_failing",
     alert: { name: "NotArchiving", delayMinutes: 1 },
@@ -194,6 +197,7 @@ const table = {
   },
   archive_late: {
     severity: "warning",
+    isAboutBackups: true,
     condition: "Archiving is stalled or over a minute behind",
     metric: "archive_rpo_seconds",
     metricAlerts: ["JobFailing", "ArchiveLate"],
@@ -202,6 +206,7 @@ const table = {
   },
   archive_unprotected: {
     severity: "warning",
+    isAboutBackups: true,
     condition: "The archive has a gap after its last full backup",
     metric: "archive_protected",
     metricAlerts: ["JobFailing", "ArchiveNotProtected"],
@@ -210,6 +215,7 @@ const table = {
   },
   archive_has_other_cluster: {
     severity: "warning",
+    isAboutBackups: true,
     condition: "The cluster began without the data of an earlier one in its archive",
     metric: "job_failing",
     metricAlerts: ["JobFailing"],
@@ -218,6 +224,7 @@ const table = {
   },
   drill_failed: {
     severity: "warning",
+    isAboutBackups: true,
     condition: "The last restore drill failed",
     metric: "archive_drill_failed",
     metricAlerts: ["DrillFailed"],

@@ -294,3 +294,12 @@ tests:
         values: "0+60x30"
     alert_rule_test:
       - { eval_time: 30m, alertname: AnkyloRequestsFail, exp_alerts: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'ankylo_health{instance="a",state="unknown"}', values: "1x40" }
+      - { series: 'ankylo_health{instance="b",state="unknown"}', values: "1x20 0x20" }
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { value: 1, labels: '{alertname="AnkyloHealthUnknown",instance="a"}' }

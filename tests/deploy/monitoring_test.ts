@@ -3,12 +3,13 @@
  *
  * @module
  */
-import { deepEqual, match, ok } from "node:assert/strict";
+import { deepEqual, doesNotMatch, match, ok } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { backgroundJobs } from "../../server/node/mod.ts";
 import { healthRoutes } from "../../server/routes/monitoring/health.ts";
 import { metricLabels } from "../../server/telemetry/metric_catalog.ts";
 import { metricsText } from "../../server/telemetry/metrics.ts";
+import { alertRules, clusterLabels } from "../docs/problem_reference.ts";
 import { canUse } from "../support/installed_programs.ts";
 import { isLongRun } from "../support/share.ts";
 import { testRules } from "./promtool.ts";
@@ -66,6 +67,51 @@ Deno.test("No metric depends on a label that Prometheus attaches", () => {
   );
   const text = metricsText({ archive: { t: { jobs: { full: { successCount: 1 } } } } });
   match(text, /^ankylo_archive_job_successes_total\{target="t",kind="full"\} 1$/m);
+});
+
+Deno.test("Every aggregation and join of the alert rules keeps the labels of the cluster", () => {
+  for (const { alert, expr } of alertRules()) {
+    doesNotMatch(expr, /\b(sum|min|max|avg|count|group) *\(/, alert);
+    for (const [, labels] of expr.matchAll(/\b(?:by|on) *\(([^)]*)\)/g)) {
+      deepEqual(clusterLabels.filter((name) => !labels.split(", ").includes(name)), [], alert);
+    }
+  }
+});
+
+Deno.test("Every query of the Grafana dashboard selects one cluster", () => {
+  const { panels, templating }: {
+    panels: { targets?: { expr: string }[] }[];
+    templating: { list: { name: string; query: string }[] };
+  } = JSON.parse(Deno.readTextFileSync(`${root}deploy/grafana/dashboard.json`));
+  const selectors = panels.flatMap(({ targets = [] }) =>
+    targets.flatMap(({ expr }) => expr.match(/ankylo_\w+(\{[^}]*\})?/g) ?? [])
+  );
+  ok(selectors.length > 20);
+  for (const label of clusterLabels) {
+    const variable = templating.list.find(({ query }) => query.endsWith(`, ${label})`))?.name;
+    deepEqual(selectors.filter((text) => !text.includes(`${label}="$${variable}"`)), [], label);
+  }
+});
+
+Deno.test({
+  name: "A healthy cluster does not silence the alerts of another, whichever label separates them",
+  ignore: !canUse("promtool"),
+  async fn() {
+    await testRules(clusterLabels.map((label) => ({
+      interval: "1m",
+      input_series: Object.entries({ shop: "1x5 0x70", mail: "1x76" }).flatMap(([name, values]) => [
+        { series: `ankylo_archive_protected{${label}="${name}",target="file:///backup"}`, values },
+        { series: `ankylo_member_alive{${label}="${name}",member="node2"}`, values },
+      ]),
+      promql_expr_test: [{
+        expr: `sum by (alertname, ${label}) (ALERTS{alertstate="firing"})`,
+        eval_time: "70m",
+        exp_samples: ["ArchiveNotProtected", "MemberLost"].map((alert) => (
+          { value: 1, labels: `{alertname="Ankylo${alert}",${label}="shop"}` }
+        )),
+      }],
+    })));
+  },
 });
 
 Deno.test("The manual lists every background job, with its problems and its time", () => {

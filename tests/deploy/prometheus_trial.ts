@@ -85,7 +85,8 @@ trial("Prometheus has every metric of alerts, data for every panel, and notices 
 
 /** Checks that a panel has a number to show, and that no two of its lines have the same name. */
 async function checkPanel({ expr, legendFormat = "" }: Query): Promise<void> {
-  const query = expr.replaceAll("$__rate_interval", "1m");
+  const query = expr.replaceAll("$__rate_interval", "1m").replaceAll("$job", "ankylo")
+    .replaceAll(/\$(cluster|namespace|release)/g, "");
   const lines: { metric: Record<string, string>; value: [number, string] }[] =
     (await ask(`query?${new URLSearchParams({ query })}`)).result;
   ok(lines.some(({ value }) => Number.isFinite(Number(value[1]))), `${expr} has no data`);

@@ -29,6 +29,7 @@ import {
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import type { ListedStandby } from "../../routes/monitoring/overview_standbys.ts";
+import type { Verdict } from "../../routes/monitoring/overview_verdict.ts";
 import { keysText } from "../admin/vacuum_verb.ts";
 import { ignore, ignoring } from "../../../storage/env/mod.ts";
 
@@ -44,6 +45,7 @@ type NodeStatus = Status & {
 
 /** The used part of `/v1/overview`. */
 interface Overview {
+  readonly verdict?: Verdict;
   readonly problems?: readonly { readonly severity: string; readonly detail: string }[];
   readonly cannotLose?: readonly FailurePoint[];
   readonly nodes?: readonly { readonly name: string; readonly reported: boolean }[];
@@ -110,7 +112,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   // A node that starts, or was removed, has no overview.
   const overview: Overview =
     await client.json("/v1/overview", { headers }).catch(ignore(CliError)) ?? {};
-  const { problems, standby, standbys, cannotLose } = overview;
+  const { verdict, problems, standby, standbys, cannotLose } = overview;
   const { leaders } = cluster;
   const checkStrictly = async (): Promise<void> => {
     checkHealthy(overview, cluster);
@@ -119,7 +121,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     }
   };
   if (options.output === "json") {
-    const health = { problems: problems ?? null, cannotLose, standbys };
+    const health = { verdict, problems: problems ?? null, cannotLose, standbys };
     await printJson(io, { ...status, nodes, leaders, ...health });
     if (options.strict === true) await checkStrictly();
     return;
@@ -182,6 +184,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   for (const { severity, detail } of problems ?? []) {
     await io.write(`${severity}: ${visible(detail)}\n`);
   }
+  if (verdict?.state === "unknown") await io.write(`unknown: ${visible(verdict.detail)}\n`);
   if (standby) await io.write(`the cluster is a read-only standby of ${standby.from}\n`);
   if (status.clusterRole === "rehearsal") {
     await io.write(
@@ -203,24 +206,29 @@ function standbyText({ clusterId, url, replayedUpTo, lastSeen, held }: ListedSta
 }
 
 /** @throws {CliError} `unhealthy` if there is a problem; `health_unknown` if one could have been missed. */
-function checkHealthy(
-  { problems, nodes = [] }: Overview,
-  { removed, members }: ClusterStatus,
-): void {
-  if (problems !== undefined && problems.length > 0) {
+function checkHealthy(overview: Overview, cluster: ClusterStatus): void {
+  const { verdict, problems = [] } = overview;
+  if (problems.length > 0) {
     const count = problems.length === 1 ? "1 problem" : `${problems.length} problems`;
     throw new CliError("unhealthy", `The cluster has ${count}`);
   }
-  const silent = nodes.filter(({ reported }) => !reported).map(({ name }) => name);
-  const reason = typeof removed === "string"
-    ? removed
-    : problems === undefined || members.length === 0
-    ? "the node has no overview of the cluster"
-    : silent.length > 0
-    ? `${silent.join(", ")} did not report in time`
-    : undefined;
+  if (verdict?.state === "healthy") return;
+  const reason = verdict?.detail ?? whyUnknown(overview, cluster);
   if (reason === undefined) return;
   throw new CliError("health_unknown", `Cannot confirm that the cluster is healthy: ${reason}`);
+}
+
+/** Explains a response without a verdict: the node starts, was removed, or runs 0.6.0. */
+function whyUnknown(
+  { problems, nodes = [] }: Overview,
+  { removed, members }: ClusterStatus,
+): string | undefined {
+  if (typeof removed === "string") return removed;
+  if (problems === undefined || members.length === 0) {
+    return "the node has no overview of the cluster";
+  }
+  const silent = nodes.filter(({ reported }) => !reported).map(({ name }) => name);
+  return silent.length > 0 ? `${silent.join(", ")} did not report in time` : undefined;
 }
 
 /** Keeps a healthy standby from hiding that the primary among the URLs is down. @throws {CliError} `health_unknown`. */

@@ -5,12 +5,12 @@
  */
 import { useAnswer } from "../core/live.js";
 import { htm, useState } from "../core/view.js";
-import { count, leaderChanges, tick } from "../core/words.js";
+import { count, leaderChanges, list, tick } from "../core/words.js";
 import { Chart } from "./chart.js";
 
 const windows = { "5m": "5 min", "1h": "1 hour" };
 
-/** Returns `{ columns, times, problem, choice }`. `choice` has the buttons that select the window. */
+/** Returns `{ columns, times, missing, problem, choice }`. `choice` has the buttons that select the window. */
 export function useSeries() {
   const [window, setWindow] = useState("5m");
   const { value, problem } = useAnswer(
@@ -28,7 +28,7 @@ export function useSeries() {
   const times = value?.columns.getsPerSecond.map((_, index) =>
     (Date.parse(value.start) + index * value.stepMs) / 1000
   );
-  return { columns: value?.columns, times, problem, choice };
+  return { columns: value?.columns, times, missing: value?.missing ?? [], problem, choice };
 }
 
 /** Returns the marks of a chart for leader elections. */
@@ -41,7 +41,7 @@ const failureKinds = [
   ["clientErrors", "client errors", "--edge"],
 ];
 
-export function FailureChart({ series: { columns, times }, marks, children }) {
+export function FailureChart({ series: { columns, times, missing }, marks, children }) {
   const series = failureKinds.map(([column, name, token]) => ({
     name,
     token,
@@ -49,5 +49,8 @@ export function FailureChart({ series: { columns, times }, marks, children }) {
   }));
   return htm`<${Chart} title="Failed requests" format=${count}
     axisFormat=${(value) => Number.isInteger(value) ? tick(value) : ""} times=${times}
-    series=${series} marks=${marks} isCount>${children}<//>`;
+    series=${series} marks=${marks} isCount>
+    ${missing.length > 0 && htm`<span class="soft small">without ${list(missing)}</span>`}
+    ${children}
+  <//>`;
 }

@@ -8,7 +8,7 @@ import { htm } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
 import { placeNames } from "../core/place.js";
 import { maySome } from "../core/rights.js";
-import { answerQuestions, judge } from "../core/verdict.js";
+import { answerQuestions, missingVerdict, toneOf } from "../core/verdict.js";
 import { count, duration, tick } from "../core/words.js";
 import { Chart } from "../parts/chart.js";
 import { Command } from "../parts/command.js";
@@ -19,11 +19,10 @@ import { NodeTable } from "../parts/node_table.js";
 import { nodeCountMax, Ring } from "../parts/ring.js";
 import { FailureChart, leaderMarks, useSeries } from "../parts/series.js";
 
-function Verdict({ overview }) {
-  const { tone, headline, detail } = judge(overview);
+function Verdict({ overview: { verdict = missingVerdict } }) {
   return htm`<div class="headline" role="status">
-    <h1><i class=${`dot ${tone}`} />${headline}</h1>
-    <p>${detail}</p>
+    <h1><i class=${`dot ${toneOf(verdict)}`} />${verdict.headline}</h1>
+    <p>${verdict.detail}.</p>
   </div>`;
 }
 

@@ -32,6 +32,7 @@ import { shardsWithoutOracle } from "./overview_peers.ts";
 import { type ClusterFacts, findProblems } from "./overview_problems.ts";
 import { listStandbys, registeredStandbySchema } from "./overview_standbys.ts";
 import { failurePointsSchema, toleranceOf } from "./overview_tolerance.ts";
+import { backupVerdict, clusterVerdict, verdictSchema } from "./overview_verdict.ts";
 
 type Member = ReturnType<ClusterAdmin["members"]>[number];
 
@@ -127,13 +128,25 @@ export function clusterSurvey(server: RequestServer) {
     kind: "load",
     answer: (window) => series[window]?.steps ?? [],
   });
-  async function overview(deadlineMs: number, { isOperator }: { readonly isOperator: boolean }) {
+  async function overview(
+    deadlineMs: number,
+    { isOperator, links = linksInTime(context, deadlineMs) }: {
+      readonly isOperator: boolean;
+      readonly links?: ReturnType<typeof linksInTime>;
+    },
+  ) {
     const [shards, told, view] = await Promise.all([
       context.cluster.shards({ deadlineMs }),
       figures.ask(null, deadlineMs),
-      linksInTime(context, deadlineMs),
+      links,
     ]);
-    return overviewOf(context, { shards, told, links: view?.links, isOperator });
+    const found = overviewOf(context, { shards, told, links: view?.links, isOperator });
+    const whyIncomplete = whySurveyIncomplete(context, { hasLinks: view !== undefined });
+    return {
+      ...found,
+      verdict: clusterVerdict({ ...found, whyIncomplete }),
+      backupVerdict: backupVerdict(found),
+    };
   }
   return { overview, loads };
 }
@@ -152,6 +165,8 @@ export function overviewRoutes(context: AppContext, survey: ClusterSurvey) {
       isAboutNode: true,
       answer: objectSchema("Overview", {
         node: described("string", "Responding node"),
+        "verdict?": verdictSchema,
+        "backupVerdict?": described(nullable(verdictSchema), "Null without an archive"),
         metaLeader: "string|null",
         metaLeaderSince: described(
           "string|null",
@@ -232,6 +247,10 @@ export function overviewRoutes(context: AppContext, survey: ClusterSurvey) {
       answer: objectSchema("Series", {
         start: described("string", "End of the first step"),
         stepMs: "integer",
+        "missing?": described(
+          listSchema({ type: "string" }),
+          "Members that did not respond, and are not counted",
+        ),
         columns: described(
           objectSchema("SeriesColumns", {
             getsPerSecond: column,
@@ -249,16 +268,27 @@ export function overviewRoutes(context: AppContext, survey: ClusterSurvey) {
         const name = window as WindowName;
         const { stepMs, stepCount } = windows[name];
         const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
-        const [own, ...others] = [...(await survey.loads.ask(name, deadlineMs)).values()];
+        const answers = await survey.loads.ask(name, deadlineMs);
+        const [own, ...others] = answers.values();
         const { lastStep, columns } = loadColumns(own, others, {
           stepCount,
           stepNow: Math.floor(clock.wallMicros() / 1_000 / stepMs),
         });
         const start = new Date((lastStep - stepCount + 1) * stepMs).toISOString();
-        return exchange.answerObject({ start, stepMs, columns });
+        const missing = survey.loads.missingFrom(answers);
+        return exchange.answerObject({ start, stepMs, missing, columns });
       },
     }),
   ]);
+}
+
+function whySurveyIncomplete(
+  { cluster }: AppContext,
+  { hasLinks }: { readonly hasLinks: boolean },
+): string | undefined {
+  if (cluster.removal !== undefined) return cluster.removal;
+  if (cluster.members().length === 0) return "The node does not know the cluster's members yet";
+  return hasLinks ? undefined : "The state of the links was not read in time";
 }
 
 /** Returns a function with the sizes on the disk, which are measured now and then. */

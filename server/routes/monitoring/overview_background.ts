@@ -136,7 +136,8 @@ function subjectsText({ subject, otherCount }: JobTrouble): string {
   return otherCount === 0 ? ` (${subject})` : ` (${subject} and ${otherCount} more)`;
 }
 
-function durationText(durationMs: number): string {
+/** Returns a duration in whole seconds, minutes or hours. */
+export function durationText(durationMs: number): string {
   const seconds = Math.round(durationMs / 1_000);
   if (seconds < 300) return `${seconds} s`;
   return seconds < 7_200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3_600)} h`;

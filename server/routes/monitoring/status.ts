@@ -28,6 +28,7 @@ import { isSecondary, secondaryRoles } from "../../wire/roles.ts";
 import { productVersion } from "../../wire/version.ts";
 import { linksInTime, linkStatistics } from "../admin/links.ts";
 import type { ClusterSurvey } from "./overview.ts";
+import { verdictStates } from "./overview_verdict.ts";
 import { fencingFigures, standbyFigures } from "./overview_figures.ts";
 
 /** Time for which `/metrics` waits for the state of the cluster. */
@@ -217,13 +218,15 @@ async function readMetrics(
   queues: Promise<object>,
 ): Promise<string> {
   const { node, config, clock } = server.context;
-  const [{ encryption, lagMs, jobs }, cluster, links, load, gauges, health] = await Promise.all([
+  const deadlineMs = clock.monotonicMs() + viewMsMax;
+  const linksView = linksInTime(server.context, deadlineMs);
+  const [{ encryption, lagMs, jobs }, cluster, links, load, gauges, overview] = await Promise.all([
     machineState(server.context),
     clusterStatistics(server.context),
-    linksInTime(server.context, clock.monotonicMs() + viewMsMax),
+    linksView,
     machineLoad(server),
     queues,
-    healthStatistics(survey, clock.monotonicMs() + viewMsMax),
+    survey.overview(deadlineMs, { isOperator: true, links: linksView }).catch(ignore(ShardError)),
   ]);
   const [[, statistics], ...further] = load.statistics;
   const { delayMs, excessLagMs } = standbyFigures(node) ?? {};
@@ -232,7 +235,7 @@ async function readMetrics(
     ...statistics,
     ...treeStatistics(statistics),
     ...cluster,
-    ...health,
+    ...healthStatistics(overview),
     ...linkStatistics(links),
     buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
     valueSizeBytesMax: config.valueSizeBytesMax,
@@ -261,13 +264,14 @@ async function readMetrics(
   }, further.map(([name, figures]) => [name, ownStatistics(figures)]));
 }
 
-/** Returns the state of every problem, as the overview reports it. */
-async function healthStatistics(survey: ClusterSurvey, deadlineMs: number): Promise<object> {
-  const overview = await survey.overview(deadlineMs, { isOperator: true })
-    .catch(ignore(ShardError));
-  if (overview === undefined) return {};
-  const found = new Set(overview.problems.map(({ code }) => code));
-  return { problem: Object.fromEntries(problemCodes.map((code) => [code, found.has(code)])) };
+/** Returns the verdict and the state of every problem, as the overview reports them. */
+function healthStatistics(overview?: Awaited<ReturnType<ClusterSurvey["overview"]>>): object {
+  const state = overview?.verdict.state ?? "unknown";
+  const found = new Set(overview?.problems.map(({ code }) => code));
+  return {
+    health: Object.fromEntries(verdictStates.map((one) => [one, one === state])),
+    problem: overview && Object.fromEntries(problemCodes.map((code) => [code, found.has(code)])),
+  };
 }
 
 /** Returns the state of every job, so that each series exists before its first failure. */

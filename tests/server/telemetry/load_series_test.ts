@@ -33,6 +33,34 @@ Deno.test("LoadSeries has a rate for each step, keeps so many, and ends its time
   equal(clock.timerCount, 0);
 });
 
+Deno.test("LoadSeries keeps every failure, however late its timer is and wherever the clock is set", () => {
+  for (const shiftMs of [900, 1_100, 3_100, -700, -2_000, -9_100]) {
+    const clock = new ManualClock();
+    const wallMicros = clock.wallMicros.bind(clock);
+    let offsetMs = 0;
+    clock.wallMicros = () => wallMicros() + offsetMs * 1_000;
+    let serverErrors = 0;
+    const counts = () => ({
+      ...{ readCount: 0, writeCount: 0, readTimes: [], writeTimes: [], cpuMs: 0 },
+      failures: { serverErrors, rejections: 0, clientErrors: 0 },
+    });
+    const series = new LoadSeries({ clock, stepMs: 2_000, stepCount: 150, counts });
+    for (let tick = 1; tick <= 200; tick++) {
+      if (tick % 47 === 0) offsetMs += shiftMs;
+      serverErrors++;
+      clock.advance(100);
+    }
+    clock.advance(6_000);
+    series.close();
+    const { columns } = loadColumns(series.steps, [], { stepCount: 150, stepNow: 0 });
+    equal(
+      columns.serverErrors.reduce((sum, count) => (sum ?? 0) + (count ?? 0)),
+      200,
+      `${shiftMs}`,
+    );
+  }
+});
+
 const load = (step: number, getsPerSecond: number, getP99Ms: number | null = null): Load => ({
   step,
   getsPerSecond,
@@ -60,6 +88,12 @@ Deno.test("loadColumns() adds up failures, without the nodes of older releases",
   const steps = [load(8, 1), { ...load(9, 1), failures }];
   const { columns } = loadColumns(steps, [steps, [load(9, 1)]], { stepCount: 2, stepNow: 9 });
   deepEqual([columns.serverErrors, columns.rejections], [[null, 4], [null, 2]]);
+});
+
+Deno.test("loadColumns() shows the failures of a node whose clock is ahead", () => {
+  const ahead = { ...load(500, 7), failures: { serverErrors: 2, rejections: 0, clientErrors: 0 } };
+  const { columns } = loadColumns([load(9, 1)], [[ahead]], { stepCount: 2, stepNow: 9 });
+  deepEqual([columns.serverErrors, columns.getsPerSecond], [[null, 2], [null, 1]]);
 });
 
 Deno.test("slowestOfHundred() estimates within the bucket, and knows nothing without requests", () => {

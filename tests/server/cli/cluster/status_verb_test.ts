@@ -128,6 +128,10 @@ Deno.test("status --strict fails on a warning and on an unknown state, after its
     [{ problems: [], nodes: [{ name: "b", reported: false }] }, /health_unknown: .*b did not/],
     [{ problems: [], removed: "a was removed" }, /health_unknown: .*a was removed/],
     [{}, /health_unknown/],
+    [
+      { problems: [], verdict: { state: "unknown", detail: "No data" } },
+      /health_unknown: .*No data/,
+    ],
   ] as const;
   for (const [place, [overview, error]] of cases.entries()) {
     await withStub(() => Response.json({ ...known, ...overview }), async (run) => {

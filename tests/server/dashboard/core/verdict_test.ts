@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { answerQuestions, judge } from "../../../../server/dashboard/core/verdict.js";
+import { answerQuestions } from "../../../../server/dashboard/core/verdict.js";
 
 const gibibyte = 2 ** 30;
 
@@ -15,15 +15,6 @@ function node(name: string, given: object = {}) {
   return { name, role: "data", alive: true, disk, ...given };
 }
 
-const archive = {
-  target: "s3://backups/shop",
-  phase: "shipping",
-  protected: true,
-  rpoMs: 800,
-  waiting: null,
-  lastDrill: null,
-};
-
 function overview(given: object = {}) {
   return {
     node: "node1",
@@ -34,51 +25,13 @@ function overview(given: object = {}) {
     standby: null,
     nodes: ["node1", "node2", "node3"].map((name) => node(name)),
     shards: { count: 8, copies: 3, latest: { shard: 1, node: "node2", lagMs: 6 } },
-    archives: [archive],
+    backupVerdict: { state: "healthy", headline: "Up to date", detail: "Fully archived" },
     problems: [],
     ...given,
   };
 }
 
 const silent = [node("node1"), node("node2"), node("node3", { alive: false, disk: null })];
-const standby = (given: object) => ({
-  standby: { from: "s3://backups/shop", isRestore: false, lagMs: 3_000, delayMs: 0, ...given },
-});
-const verdicts: [string, object, string, string][] = [
-  ["three nodes", {}, "good", "Healthy"],
-  ["one node", { nodes: [node("node1")], canLoseCount: 0 }, "good", "Healthy, single node"],
-  [
-    "one of three silent",
-    { nodes: silent, canLoseCount: 0 },
-    "warning",
-    "Degraded, no fault tolerance",
-  ],
-  ["one of five silent", { nodes: silent, canLoseCount: 1 }, "warning", "Degraded"],
-  ["a standby", standby({}), "good", "Standby"],
-  ["a delayed standby", standby({ lagMs: 3_603_000, delayMs: 3_600_000 }), "good", "Standby"],
-  ["a late standby", standby({ lagMs: 3_603_000 }), "warning", "Standby, lagging"],
-  ["an empty standby", standby({ lagMs: null }), "warning", "Standby, lagging"],
-  ["a restore", standby({ isRestore: true }), "warning", "Restore in progress"],
-  ["no leader", { nodes: silent, canWrite: false }, "critical", "Writes are unavailable"],
-  [
-    "a full disk",
-    { problems: [{ code: "disk_full", severity: "critical", detail: "The disk is full" }] },
-    "critical",
-    "Action required",
-  ],
-  [
-    "a late archive",
-    { problems: [{ code: "archive_late", severity: "warning", detail: "It is late" }] },
-    "warning",
-    "Available, with warnings",
-  ],
-];
-for (const [state, given, tone, headline] of verdicts) {
-  Deno.test(`judge() says of ${state}: ${headline}`, () => {
-    const verdict = judge(overview(given));
-    deepEqual([verdict.tone, verdict.headline], [tone, headline]);
-  });
-}
 
 const answersTo = (given: object) =>
   answerQuestions(overview(given)).map(({ answer }) => answer.replaceAll("\u00a0", " "));
@@ -91,9 +44,10 @@ Deno.test("answerQuestions() tells how much data there is, what lags, what fills
     answersTo({
       shards: { count: 8, copies: 3, latest: late },
       nodes: [node("node1"), node("node2", { disk: full })],
-      archives: [archive, { ...archive, rpoMs: 90_000 }],
+      problems: [{ code: "shard_lagging", severity: "warning" }],
+      backupVerdict: { state: "warning", headline: "At risk", detail: "It is late" },
     }),
-    ["Unknown", "Shard 5", "96 % full", "90 s behind"],
+    ["Unknown", "Shard 5", "96 % full", "At risk"],
   );
 });
 
@@ -108,23 +62,14 @@ Deno.test("answerQuestions() calls a key count exact only if it is complete", ()
 });
 
 Deno.test("answerQuestions() says that it does not know, and never that all is well then", () => {
-  const unknown = { ...archive, phase: "silent", protected: null, rpoMs: null };
   const nodes = [node("node1", { disk: null })];
-  deepEqual(answersTo({ canWrite: false, nodes, archives: [unknown] }).slice(1), [
+  deepEqual(answersTo({ canWrite: false, nodes, backupVerdict: undefined }).slice(1), [
     "Unknown",
     "Unknown",
-    "Unknown",
+    "Health unknown",
   ]);
   equal(answersTo({ canWrite: false, metaLeader: null })[0], "Unknown");
-  equal(answersTo({ archives: [] })[3], "Not configured");
-  const waiting = "the store is away";
-  equal(answersTo({ archives: [{ ...archive, phase: "waiting", waiting }] })[3], "Stalled");
-  equal(
-    answersTo({ archives: [{ ...archive, phase: "watching", waiting }] })[3],
-    "Starting",
-  );
-  equal(answersTo({ archives: [{ ...archive, protected: false, rpoMs: null }] })[3], "Pending");
-  equal(answersTo({ archives: [{ ...archive, lastDrill: { passed: false } }] })[3], "Test failed");
+  equal(answersTo({ backupVerdict: null })[3], "Not configured");
   match(answerQuestions(overview({ nodes }))[2].detail, /no node has reported/);
 });
 
