@@ -157,7 +157,7 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("store_s3_deno"),
     name: "the 404 of a proxy counts as an answer of the store",
-    find: 'code === "NoSuchKey" &&',
+    find: "missingCodes.has(code) &&",
     replace: "",
   },
   {
@@ -165,6 +165,13 @@ export const archiveBugs: readonly PlantedBug[] = [
     name: "a bucket's listing ends with its first page",
     find: 'if (fieldOf(xml, "IsTruncated").trim() !== "true") {',
     replace: 'if (fieldOf(xml, "IsTruncated").trim() !== "yes") {',
+  },
+  {
+    name: "a restore as of an earlier time revives a token that was revoked since",
+    file: "server/cli/backup/restore_run.ts",
+    find: "revocationStore: opened.withLaterMetadata,",
+    replace: "",
+    tests: ["tests/server/cli/backup/archive_as_of_test.ts"],
   },
   {
     name: "`latest` means what was kept for ever",
