@@ -21,6 +21,7 @@ import {
   dutiesOfPolicies,
   exportCredentials,
   type PolicyName,
+  policyNames,
   policyText,
 } from "../support/s3_policies.ts";
 import { environmentOf, type S3Server, sendSigned } from "../support/s3_server.ts";
@@ -89,6 +90,32 @@ testWith("MinIO", "locks versions, and lists them alike at any page size", async
   match(text, /WORM/);
   deepEqual(await store.getVersion(name, versionId), Uint8Array.of(2));
   equal(await store.getVersion(name, crypto.randomUUID()), undefined);
+});
+
+testWith("MinIO", "lets no policy destroy a version, even without Object Lock", async (server) => {
+  const setVersioning = async (sender: S3Server, state: string): Promise<number> => {
+    const body = `<VersioningConfiguration><Status>${state}</Status></VersioningConfiguration>`;
+    return (await sendSigned(sender, "unlocked?versioning", { method: "PUT", body })).status;
+  };
+  await sendSigned(server, "unlocked", { method: "PUT" });
+  equal(await setVersioning(server, "Enabled"), 200);
+  const store = storeAt(server, { bucket: "unlocked" });
+  await store.put("standby/a", new Uint8Array(1));
+  const versions = await versionsIn(store);
+  for (const policy of policyNames) {
+    const credentials = await assumePolicy(
+      server,
+      policyFor(policy).replaceAll("shop", "unlocked"),
+    );
+    const path = `unlocked/prod/standby/a?versionId=${versions[0].versionId}`;
+    const { status } = await sendSigned({ ...server, credentials }, path, { method: "DELETE" });
+    deepEqual([policy, status, await setVersioning({ ...server, credentials }, "Suspended")], [
+      policy,
+      403,
+      403,
+    ]);
+  }
+  deepEqual(await versionsIn(store), versions);
 });
 
 for (const damage of damages) {

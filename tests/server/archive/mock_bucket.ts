@@ -25,9 +25,9 @@ const encryption = "&sse=aws:kms&sse_kms_key_id=alias/backup";
 
 /** Returns the permissions of a policy of the manual. */
 export function grantsOf(policy: PolicyName): Grant[] {
-  const statements: { Action: string[]; Resource: string }[] =
+  const statements: { Effect: string; Action: string[]; Resource: string }[] =
     JSON.parse(policyText(policy)).Statement;
-  return statements.flatMap(({ Action, Resource }) =>
+  return statements.filter(({ Effect }) => Effect === "Allow").flatMap(({ Action, Resource }) =>
     Action.map((action): Grant => [action, Resource.replace("arn:aws:s3:::BUCKET", "")])
   );
 }
