@@ -398,6 +398,38 @@ groups:
           summary: "A standby is paused"
           runbook: docs/runbooks/background_jobs.md#a-standby-is-stalled-or-late
 
+      - alert: AnkyloTokenExpired
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="token_expired"}) == 1
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A client still uses an access token that has expired"
+          runbook: docs/runbooks/credentials.md#tokens
+
+      - alert: AnkyloTokenExpiring
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="token_expiring"}) == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "An access token in use expires soon"
+          runbook: docs/runbooks/credentials.md#tokens
+
+      - alert: AnkyloClientCertificateExpiring
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="client_certificate_expiring"}) == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "An etcd client has presented a certificate that expires soon"
+          runbook: docs/runbooks/credentials.md#client-certificates
+
+      - alert: AnkyloArchiveCredentialsExpiring
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="archive_credentials_expiring"}) == 1
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The credentials for a bucket expire soon, and are not being renewed"
+          runbook: docs/runbooks/credentials.md#bucket-credentials
+
       - alert: AnkyloSettingsDiffer
         expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="settings_differ"}) == 1
         for: 60m

@@ -23,6 +23,12 @@ import type { WorkerContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import { type Caller, everybody } from "./caller.ts";
 import { Rights } from "./rights.ts";
+import {
+  type KnownTokens,
+  type TimedSecret,
+  timedSecrets,
+  TokenExpiries,
+} from "./token_expiries.ts";
 import { derivedIdPrefix } from "./token_ids.ts";
 import { TokenUses } from "./token_uses.ts";
 import type { AccessToken } from "../config/credentials.ts";
@@ -37,19 +43,27 @@ const waitMsMin = 3_000;
 /** Dependencies of an {@linkcode Authenticator}. */
 export type AuthenticatorContext = Pick<WorkerContext, "cluster" | "clock" | "closing" | "config">;
 
-type Holder = { -readonly [Name in keyof Caller]: Caller[Name] };
+type Holder = { -readonly [Name in keyof Caller]: Caller[Name] } & {
+  /** Set for a secret that was issued by the API. */
+  digest: string;
+  /** When its use is recorded next, on the monotonic clock. Never, unless the secret expires. */
+  noteAtMs: number;
+};
 
 /** Recognizes access tokens. */
 export class Authenticator {
   readonly uses: TokenUses;
+  readonly expiries: TokenExpiries = new TokenExpiries();
   readonly #context: AuthenticatorContext;
   readonly #onEnded: () => void;
-  readonly #byHeader = new Map<string, Caller>();
+  readonly #byHeader = new Map<string, Holder>();
   /** By the name of the token. */
-  readonly #byName = new Map<string, Caller>();
+  readonly #byName = new Map<string, Holder>();
   /** By digest. */
   #given = new Map<string, Holder>();
   #made = new Map<string, Holder>();
+  /** The secrets that have expired, by digest. */
+  #expired = new Map<string, TimedSecret>();
   /** Callers under a former derived ID, with their digests. Their open requests last as long as the token. */
   readonly #renamed = new Map<Holder, string>();
   /** Set while the API is open. */
@@ -133,9 +147,20 @@ export class Authenticator {
   ): Caller {
     if (nowMs >= this.#lookAtMs || this.#context.cluster.access !== this.#access) this.look();
     if (this.#anybody !== undefined) return this.#anybody;
-    return authorization === null && tokenName !== undefined
+    const caller = authorization === null && tokenName !== undefined
       ? this.#byName.get(tokenName) ?? this.#findNamed(tokenName)
       : this.#byHeader.get(authorization ?? "") ?? this.#find(authorization);
+    if (nowMs >= caller.noteAtMs) this.#noteUse(caller, nowMs);
+    return caller;
+  }
+
+  /** Records that callers have streams open, which use their tokens without further requests. */
+  noteOpen(callers: ReadonlySet<unknown>): void {
+    if (callers.size === 0) return;
+    const nowMs = this.#context.clock.monotonicMs();
+    for (const caller of this.#made.values()) {
+      if (nowMs >= caller.noteAtMs && callers.has(caller)) this.#noteUse(caller, nowMs);
+    }
   }
 
   /** Returns a wait for the node to hear from its cluster, if a header cannot be judged before. It is short. */
@@ -161,8 +186,7 @@ export class Authenticator {
 
   /** Returns the holder of the valid token of a name, without recording a use. */
   named(name: string): Caller | undefined {
-    const made = this.#access?.tokens.find((token) => token.name === name);
-    return this.#givenNamed(name) ?? (made && this.#made.get(made.digest));
+    return this.#named(name);
   }
 
   /** Follows the state of the cluster and its time. */
@@ -171,9 +195,12 @@ export class Authenticator {
     const { access } = cluster;
     const nowMicros = cluster.nowMicros();
     const isChanged = access !== this.#access &&
-      (this.#access === undefined || !haveSameSecrets(access.tokens, this.#access.tokens));
+      (this.#access === undefined || !haveSameSecrets(access, this.#access));
     this.#access = access;
-    if (isChanged || nowMicros >= this.#nextEndMicros) this.#renewMade(access.tokens, nowMicros);
+    if (isChanged || nowMicros >= this.#nextEndMicros) {
+      this.#renewMade(access.tokens, nowMicros);
+      this.#renewExpired(timedSecrets(access), nowMicros / 1_000);
+    }
     this.#isBehind = cluster.isAccessBehind;
     if (!this.#isBehind) this.#endWait();
     const anybody = this.#anybody;
@@ -213,14 +240,39 @@ export class Authenticator {
     return new RequestError(code, `Cannot authenticate: ${found}`);
   }
 
-  #givenNamed(name: string): Caller | undefined {
+  #noteUse(caller: Holder, nowMs: number): void {
+    caller.noteAtMs = nowMs + lookMs;
+    const atMs = this.#context.cluster.nowMicros() / 1_000;
+    this.expiries.note(caller.digest, { atMs, isRejected: false });
+  }
+
+  #noteRejection(secret: TimedSecret | undefined): void {
+    const atMs = this.#context.cluster.nowMicros() / 1_000;
+    if (secret !== undefined) this.expiries.note(secret.digest, { atMs, isRejected: true });
+  }
+
+  #renewExpired(secrets: readonly TimedSecret[], nowMs: number): void {
+    const expired = secrets.filter(({ endsAtMs }) => endsAtMs <= nowMs);
+    this.#expired = new Map(expired.map((secret) => [secret.digest, secret]));
+    this.expiries.keepOnly(secrets);
+  }
+
+  #named(name: string): Holder | undefined {
+    const made = this.#access?.tokens.find((token) => token.name === name);
+    return this.#givenNamed(name) ?? (made && this.#made.get(made.digest));
+  }
+
+  #givenNamed(name: string): Holder | undefined {
     return this.#given.values().find(({ id }) => id === name);
   }
 
-  #findNamed(name: string): Caller {
+  #findNamed(name: string): Holder {
     if (this.#isBehind && this.#givenNamed(name) === undefined) throw this.#behindError();
-    const caller = this.named(name);
+    const caller = this.#named(name);
     if (caller === undefined) {
+      this.#noteRejection(
+        this.#expired.values().find((one) => one.kind === "token" && one.name === name),
+      );
       const message = "Authentication failed: the certificate's common name or " +
         "--etcd-default-token names no access token, or one that has expired or was revoked";
       throw new RequestError("unauthorized", message);
@@ -235,7 +287,7 @@ export class Authenticator {
     this.#byName.clear();
   }
 
-  #find(authorization: string | null): Caller {
+  #find(authorization: string | null): Holder {
     if (this.#isUnknown(authorization)) throw this.#behindError();
     if (authorization === null) {
       throw new RequestError(
@@ -250,9 +302,10 @@ export class Authenticator {
         "Cannot read Authorization: it must be Bearer <token>",
       );
     }
-    const caller = this.#given.get(digestOf(token)) ??
-      (token.startsWith(madePrefix) ? this.#made.get(hash("sha256", token)) : undefined);
+    const digest = token.startsWith(madePrefix) ? hash("sha256", token) : "";
+    const caller = this.#given.get(digestOf(token)) ?? this.#made.get(digest);
     if (caller === undefined) {
+      this.#noteRejection(this.#expired.get(digest));
       const message =
         "Authentication failed: the access token is unknown, has expired or was revoked";
       throw new RequestError("unauthorized", message);
@@ -273,6 +326,8 @@ export class Authenticator {
       const { id, tenant, rights } = made;
       const caller = before.get(digest) ?? holder({ id, tenant, rights: new Rights(rights), made });
       caller.endsAtMicros = endsAtMicros;
+      caller.digest = digest;
+      caller.noteAtMs = endsAtMicros === Infinity ? Infinity : -Infinity;
       this.#made.set(digest, caller);
       this.#nextEndMicros = Math.min(this.#nextEndMicros, endsAtMicros);
     };
@@ -299,7 +354,16 @@ export const madePrefix = "ank_";
 
 /** Returns a caller of its own. All have one shape, which keeps the code that reads them fast. */
 function holder({ id, tenant, rights, made }: Caller): Holder {
-  return { id, tenant, rights, made, endsAtMicros: Infinity, isEnded: false };
+  return {
+    id,
+    tenant,
+    rights,
+    made,
+    endsAtMicros: Infinity,
+    isEnded: false,
+    digest: "",
+    noteAtMs: Infinity,
+  };
 }
 
 function tokenIn(authorization: string | null): string | undefined {
@@ -308,9 +372,10 @@ function tokenIn(authorization: string | null): string | undefined {
 }
 
 /** Nothing else of a token changes but its last use. */
-function haveSameSecrets(left: readonly MadeToken[], right: readonly MadeToken[]): boolean {
-  return left === right || (left.length === right.length &&
-    left.every(({ digest }, place) => digest === right[place].digest));
+function haveSameSecrets(left: KnownTokens, right: KnownTokens): boolean {
+  return left.endedTokens?.at(-1)?.id === right.endedTokens?.at(-1)?.id &&
+    left.tokens.length === right.tokens.length &&
+    left.tokens.every(({ digest }, place) => digest === right.tokens[place].digest);
 }
 
 /** Also `db.` alone, as from a script whose variable was empty: it opens nothing. */

@@ -44,6 +44,7 @@ import { withoutSecrets } from "../config/values.ts";
 import { locateBucket } from "./bucket_location.ts";
 import { cachedCredentials, type ExpiringCredentials, sharedByKey } from "./credential_cache.ts";
 import { checkChainIsAllowed, loadFromChain } from "./credential_chain.ts";
+import { storeCredentials } from "./credential_watch.ts";
 import { proxyAwareFetch, proxyNote } from "../wire/proxy.ts";
 
 /** The SDK abandons DNS lookups when it retries, so all stores of a region share one call to it. */
@@ -226,14 +227,23 @@ function credentialsOf(
   region: string,
 ): ExpiringCredentials | ReturnType<typeof cachedCredentials> {
   if (environment("AWS_ACCESS_KEY_ID") || environment("AWS_SECRET_ACCESS_KEY")) {
-    return {
+    const keys = {
       accessKeyId: required(environment, "AWS_ACCESS_KEY_ID"),
       secretAccessKey: required(environment, "AWS_SECRET_ACCESS_KEY"),
       sessionToken: environment("AWS_SESSION_TOKEN"),
     };
+    const endsAtMs = keys.sessionToken ? sessionEndMs(environment) : NaN;
+    return Number.isNaN(endsAtMs) ? keys : storeCredentials.fixed(keys, endsAtMs);
   }
   checkChainIsAllowed();
-  return cachedCredentials(() => sharedLoad(region));
+  return cachedCredentials(() => sharedLoad(region), Date.now, storeCredentials.observer());
+}
+
+/** Returns the expiry time of a session token; NaN if it is not given, or the process may not read it. */
+function sessionEndMs(environment: StoreAccess["environment"]): number {
+  const variable = "AWS_CREDENTIAL_EXPIRATION";
+  const isReadable = Deno.permissions.querySync({ name: "env", variable }).state === "granted";
+  return Date.parse(isReadable && environment(variable) || "");
 }
 
 function required(environment: StoreAccess["environment"], name: string): string {

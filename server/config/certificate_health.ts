@@ -5,7 +5,7 @@
  */
 import type { X509Certificate } from "node:crypto";
 import type { Logger } from "../../storage/env/mod.ts";
-import { chainOf, firstToExpire, whyInvalidAt } from "./certificate_chain.ts";
+import { certificatesIn, chainOf, firstToExpire, whyInvalidAt } from "./certificate_chain.ts";
 import type { Credentials } from "./credentials.ts";
 
 /** The parts of {@linkcode Credentials} that hold certificates. */
@@ -20,12 +20,13 @@ export interface CertificateProblem {
 }
 
 /** Labels of the metric. */
-type Use = "api" | "peer" | "peer_ca";
+type Use = "api" | "peer" | "peer_ca" | "etcd_client_ca";
 
 const titles: Readonly<Record<Use, string>> = {
   api: "API certificate",
   peer: "peer certificate",
   peer_ca: "peer CA certificate",
+  etcd_client_ca: "CA certificate for etcd clients",
 };
 const repeatMs = 6 * 3_600_000;
 
@@ -76,11 +77,15 @@ export class CertificateHealth {
   /** Records the certificates that are in use from now on. */
   use({ tls, peerTls }: Pick<Credentials, CertificatePart>): void {
     const peer = peerTls && chainOf(peerTls.cert, peerTls.ca);
+    // A bundle counts as valid until its last certificate expires.
+    const clientCa = certificatesIn(tls?.etcdClientCa ?? "")
+      .sort((left, right) => right.validToDate.getTime() - left.validToDate.getTime());
     const chains = [
       ["api", tls && chainOf(tls.cert).own],
       ["peer", peer?.own],
       // Other CAs in the bundle are reported by the members that depend on them.
       ["peer_ca", peer?.authority && [peer.authority]],
+      ["etcd_client_ca", clientCa.slice(0, 1)],
     ] as const;
     this.#chains.clear();
     for (const [use, chain] of chains) if (chain?.length) this.#chains.set(use, chain);

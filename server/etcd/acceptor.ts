@@ -9,6 +9,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import tls from "node:tls";
 import { type LogFields, mayConnect } from "../../storage/env/mod.ts";
+import type { ClientCertificate } from "../access/client_certificates.ts";
 import type { Credentials } from "../config/credentials.ts";
 import { formatHostPort, type HostPort } from "../config/values.ts";
 import { propagatePauses } from "../node/mod.ts";
@@ -31,6 +32,8 @@ export interface AcceptorOptions {
   reserve?(): (() => void) | undefined;
   /** @param certifiedName The common name of the client's verified certificate. */
   onClient(socket: Socket, certifiedName: string | undefined): void;
+  /** Called for each verified certificate of a client. */
+  onCertificate?(certificate: ClientCertificate): void;
   warn(event: string, fields: LogFields): void;
 }
 
@@ -76,7 +79,15 @@ export class Acceptor {
       if (!this.#handshakes.delete(endsOf(socket))) return void socket.destroy();
       propagatePauses(socket);
       // Several common names come as an array, and name no token.
-      const name: unknown = verifies ? socket.getPeerCertificate()?.subject?.CN : undefined;
+      const certificate = verifies ? socket.getPeerCertificate() : undefined;
+      const name: unknown = certificate?.subject?.CN;
+      if (certificate?.valid_to !== undefined) {
+        const [startsAtMs, endsAtMs] = [certificate.valid_from, certificate.valid_to].map(
+          Date.parse,
+        );
+        const shown = String(name ?? "a client without a common name");
+        this.#options.onCertificate?.({ name: shown, startsAtMs, endsAtMs });
+      }
       this.#options.onClient(socket, typeof name === "string" ? name : undefined);
     }).on("tlsClientError", (error: NodeJS.ErrnoException, socket: TlsSocket) => {
       const { authorizationError: rejection, _parent: tcp } = socket;

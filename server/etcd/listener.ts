@@ -31,7 +31,7 @@ const http2Start = preface.slice(0, "PRI ".length);
 const initialBudgetBytes = 16 * 1_048_576;
 
 /** Options of an {@linkcode EtcdListener}. */
-export interface ListenerOptions extends Pick<AcceptorOptions, "reserve"> {
+export interface ListenerOptions extends Pick<AcceptorOptions, "reserve" | "onCertificate"> {
   readonly tls: Credentials["tls"];
   readonly connectionCountMax: number;
   /** For each HTTP/2 connection. */

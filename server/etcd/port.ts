@@ -41,6 +41,7 @@ export async function listenForEtcd(
   const headers = { "retry-after": "1", connection: "close" };
   let handle: Handler = () => new Response(null, { status: 503, headers });
   let open: OpenMemory | undefined;
+  let onCertificate: ListenerOptions["onCertificate"];
   const listener = new EtcdListener({
     ...parts,
     connectionCountMax: config.number("etcdConnectionsMax"),
@@ -50,6 +51,7 @@ export async function listenForEtcd(
       const fits = open.hasRoom(connectionOwner, openSizes.etcdConnection);
       return fits ? open.charge(connectionOwner, openSizes.etcdConnection) : undefined;
     },
+    onCertificate: (certificate) => onCertificate?.(certificate),
     handle: (request, connection) => handle(request, connection),
   });
   listener.isHolding = true;
@@ -65,6 +67,8 @@ export async function listenForEtcd(
     listener,
     open(server) {
       open = server.open;
+      onCertificate = (certificate) =>
+        server.clientCertificates.note(certificate, server.context.clock.wallMicros() / 1_000);
       const reservation = new Reservation(server.memory.etcd_connections);
       const bytesMin = listener.memory.limitBytes;
       listener.memory.onChange = (addedBytes) => {

@@ -77,6 +77,15 @@ export class Timeouts {
     return this.#works.filter((work) => work.kind === kind).length;
   }
 
+  /** Returns the callers that have a stream or a watch open. */
+  streamingCallers(): Set<TimeLimited["caller"]> {
+    const callers = new Set<TimeLimited["caller"]>();
+    for (const work of this.#works) {
+      if (endsAtClosing(work) && work.kind !== "cursor") callers.add(work.caller);
+    }
+    return callers;
+  }
+
   /** Watches over work until it is removed, its time is over, or the secret of its caller ends. */
   add(work: TimeLimited, caller?: TimeLimited["caller"]): void {
     if (caller?.isEnded === true) return work.onTimeout("revoked");

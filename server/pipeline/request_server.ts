@@ -5,6 +5,7 @@
  * @module
  */
 import { durationBoundsMs } from "../../storage/env/mod.ts";
+import { ClientCertificates } from "../access/client_certificates.ts";
 import { Quotas } from "../access/quotas.ts";
 import type { AdmissionStatus } from "../admission/controller.ts";
 import { PassedRequests } from "../forwarding/passed_requests.ts";
@@ -37,6 +38,7 @@ export interface FrontsView {
 export class RequestServer extends RequestPipeline<AppContext> {
   readonly audit: Audit;
   readonly quotas: Quotas;
+  readonly clientCertificates: ClientCertificates = new ClientCertificates();
   /** The routes of the application. Set by `buildApp`. */
   routes: readonly Route[] = [];
   /** Set in the main thread of a node with HTTP workers. */
@@ -126,8 +128,9 @@ export class RequestServer extends RequestPipeline<AppContext> {
   }
 
   /** Adds the statistics of an HTTP worker to those of this thread. */
-  addFigures({ meters, counts, requests, statistics }: Figures): void {
+  addFigures({ meters, counts, requests, secretUses, statistics }: Figures): void {
     this.requestLog.add(requests);
+    this.authenticator.expiries.add(secretUses);
     const nowMs = this.context.clock.monotonicMs();
     for (const [id, totals] of statistics) this.recorder.usage.statistics.add(id, totals, nowMs);
     moveCounts(counts, this.counts);

@@ -46,6 +46,7 @@ export interface FrontSetup {
 export interface NodeState {
   readonly given: readonly AccessToken[];
   readonly made: AccessState["tokens"];
+  readonly endedTokens: AccessState["endedTokens"];
   readonly cells: Commons["cells"];
   readonly uses: readonly QuotaUse[];
   readonly isClosed: boolean;
@@ -169,7 +170,7 @@ export class FrontHost implements FrontsView {
   /** Tells all fronts the time, and what has changed. */
   tell({ onlyNews = false } = {}): void {
     const { server: { context: { cluster, closing }, quotas }, commons } = this.#config;
-    const { tokens: made, isClosed } = cluster.access;
+    const { tokens: made, endedTokens, isClosed } = cluster.access;
     const given = this.#given;
     if (made !== this.#told.made || given !== this.#told.given) {
       const ids = made.flatMap((token) => [token.tenant, ...ratesOf(token).map(([id]) => id)]);
@@ -178,6 +179,7 @@ export class FrontHost implements FrontsView {
     const state: NodeState = {
       given,
       made,
+      endedTokens,
       cells: commons.cells,
       uses: quotas.uses,
       isClosed,

@@ -55,7 +55,7 @@ function run({ setup, ends, address }: FrontStart): void {
     if (limitBytes !== memory.plan.limitBytes) memory.plan = memoryPlan(limitBytes);
     const { hasNewFigures } = front.server;
     releaseHeap(hasNewFigures);
-    if (!hasNewFigures) return;
+    if (!hasNewFigures && front.server.authenticator.expiries.isEmpty) return;
     front.tellFigures();
     boundGarbage();
   }, figuresMs);

@@ -45,9 +45,15 @@ export const metricSections: readonly MetricSection[] = [
   },
   {
     title: "Process",
-    paths: /^(build|uptime|certificate|encryption|process)_/,
-    note: "Heap, garbage collection and event loop metrics cover the main thread only. " +
-      "`use` is `api` or `peer`.",
+    paths: /^(build|uptime|encryption|process)_/,
+    note: "Heap, garbage collection and event loop metrics cover the main thread only.",
+  },
+  {
+    title: "Credentials",
+    paths: /^(certificate|client_certificate|token|store_credentials)_/,
+    note:
+      "`use` is `api`, `peer`, `peer_ca`, `etcd_client_ca` or `link_ca`, the earliest of all links. " +
+      "A metric is absent while the node sees no such [credential in use](problems.md#credentials-in-use).",
   },
   {
     title: "Threads",

@@ -29,6 +29,8 @@ const levels = {
   admin: "read, write and token management access",
 } as const;
 
+type RotateOptions = ServerVerbOptions & { readonly keepOld: string; readonly ttl?: string };
+
 type CreateOptions = ServerVerbOptions & Partial<Record<keyof typeof levels, string[]>> & {
   readonly all?: keyof typeof levels;
   readonly partial?: boolean;
@@ -97,9 +99,13 @@ export function defineToken(command: Command, io: CliIo): void {
       duration,
       "0s",
     )
-    .action(async (named: string, options: ServerVerbOptions & { readonly keepOld: string }) => {
+    .option("--ttl <duration>", "extend the token, so that it expires this long from now", duration)
+    .action(async (named: string, options: RotateOptions) => {
       const client = clientOf(io, options);
-      const request = { method: "POST", json: { keepOld: options.keepOld } } as const;
+      const request = {
+        method: "POST",
+        json: { keepOld: options.keepOld, ttl: options.ttl },
+      } as const;
       const answer = await client.json(`${await pathOf(client, named)}/rotate`, request);
       await printSecret(io, answer, options);
     });

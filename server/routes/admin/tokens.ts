@@ -83,7 +83,7 @@ const createFields = {
   ttl: limitedTime(60_000, 3_650 * dayMs),
   requestsPerSecond: integer(1, 1_000_000_000),
 };
-const rotateFields = { keepOld: limitedTime(0, 7 * dayMs) };
+const rotateFields = { keepOld: limitedTime(0, 7 * dayMs), ttl: createFields.ttl };
 
 const expiresAt = described(nullable(schemas.time), "Expiration time; null if it never expires");
 const tokenSchema = objectSchema("Token", {
@@ -217,7 +217,8 @@ export function tokenRoutes(authenticator: Authenticator) {
       path: `${path}/{id}/rotate`,
       operation: "rotateToken",
       traits: traits.localAdmin,
-      summary: "Rotate a token; the new secret is returned only once",
+      summary:
+        "Rotate a token, and optionally extend its expiry time; the new secret is returned only once",
       parameters: { id: "Token ID" },
       body: { title: "TokenRotation", ...schemaOf(rotateFields) },
       answer: secretSchema,
@@ -226,13 +227,14 @@ export function tokenRoutes(authenticator: Authenticator) {
         const { caller } = exchange;
         checkIsAdmin(caller);
         const { value } = await exchange.readMessage({ isOptional: true });
-        const { keepOld: keepOldMs = 0 } = readFields(rotateFields, value);
+        const { keepOld: keepOldMs = 0, ttl: ttlMs } = readFields(rotateFields, value);
         const asked = exchange.path.slice(path.length + 1, -"/rotate".length);
-        const token = tokenOfId(caller, await tokensOf(exchange), asked);
+        let token = tokenOfId(caller, await tokensOf(exchange), asked);
         // Another token has a rate and a share of its own too.
         if (token.id !== caller.id && !token.makers.includes(caller.id) && !caller.rights.isAll) {
           throw forbidden("admin", "all keys to rotate a token that it did not issue");
         }
+        if (ttlMs !== undefined) token = await renewed(exchange, token, ttlMs);
         checkWithin(caller, token);
         const { id, digest: from } = token;
         const { secret, digest } = newSecret(id);
@@ -243,6 +245,7 @@ export function tokenRoutes(authenticator: Authenticator) {
           from,
           digest,
           keepOldMicros,
+          ...ttlMs !== undefined && { expiresAtMicros: token.expiresAtMicros },
           by: caller.made?.id,
         });
         return answerSecret(exchange, token, secret);
@@ -309,6 +312,26 @@ async function create(
   checkWithin(caller, token);
   await run(exchange, { step: "create", token });
   return answerSecret(exchange, token, secret);
+}
+
+/** Returns a token with a later expiry time. An earlier one could let its descendants outlive it. */
+async function renewed(
+  { context: { cluster, node }, deadlineMs }: MainExchange,
+  token: MadeToken,
+  ttlMs: number,
+): Promise<MadeToken> {
+  const expiresAtMicros = Math.floor(cluster.nowMicros()) + ttlMs * 1_000;
+  if (expiresAtMicros < (token.expiresAtMicros ?? Infinity)) {
+    const end = timeOrNull(token.expiresAtMicros);
+    const found = end === null ? "never expires" : `expires at ${end}`;
+    throw unreadable({ field: "ttl" }, `it can only extend the token, which ${found}`);
+  }
+  const { downgradeProtocol } = await node.upgrade.status({ deadlineMs, ignoresStandbys: true });
+  if (downgradeProtocol !== null) {
+    const message = "Cannot extend a token before the upgrade is finalized: create a new one";
+    throw new RequestError("upgrading", message);
+  }
+  return { ...token, expiresAtMicros };
 }
 
 function readRight(given: unknown, where: string): Right {

@@ -21,6 +21,7 @@ import { word } from "../../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
 import { linksInTime } from "../admin/links.ts";
 import { memberVersion, memberVersionProperties } from "../admin/member_versions.ts";
+import { credentialFigures, credentialsInUse } from "./overview_credentials.ts";
 import {
   type DiskFigures,
   diskFigures,
@@ -116,12 +117,13 @@ export function clusterSurvey(server: RequestServer) {
     kind: "figures",
     answer() {
       const last = series["5m"].steps.at(-1);
-      return figuresOf(context, {
+      const own = figuresOf(context, {
         // Only the charts need the failures.
         load: last === undefined ? null : { ...last, failures: undefined },
         disk: disk(),
         quotas: server.quotas.uses,
       });
+      return { ...own, credentials: credentialFigures(credentialsInUse(server)) };
     },
   });
   const loads = new NodeQuestion<WindowName, readonly Load[]>(context, {

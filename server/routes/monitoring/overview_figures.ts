@@ -9,6 +9,7 @@ import type { ArchiveStatus, JobTrouble } from "../../node/mod.ts";
 import type { QuotaUse } from "../../access/quotas.ts";
 import type { CertificateProblem } from "../../config/certificate_health.ts";
 import type { AppContext, NodeView } from "../../http/context.ts";
+import type { CredentialExpiry } from "../../telemetry/credential_expiry.ts";
 import type { Load } from "../../telemetry/load_series.ts";
 import { productVersion } from "../../wire/version.ts";
 import { type PeerFigures, peerFigures } from "./overview_peers.ts";
@@ -63,6 +64,8 @@ export interface NodeFigures extends PeerFigures {
   readonly queryPlus?: string;
   /** Absent on further data threads. */
   readonly certificateProblems?: readonly CertificateProblem[];
+  /** The first of the credentials in use that expire soon or have expired. */
+  readonly credentials?: readonly CredentialExpiry[];
   readonly jobs?: readonly JobTrouble[];
   /** Absent unless the node is a standby that has data. */
   readonly standby?: StandbyFigures;

@@ -22,6 +22,7 @@ import {
   standbyProblems,
   switchoverProblems,
 } from "./overview_background.ts";
+import { credentialProblems } from "./overview_credentials.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 import { brokenLinks, shardsWithoutOracle } from "./overview_peers.ts";
 import type { Tolerance } from "./overview_tolerance.ts";
@@ -187,7 +188,7 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
   for (const { nodes, detail } of facts.tolerance?.avoidable ?? []) {
     add("single_point_of_failure", nodes, detail);
   }
-  found.push(...switchoverProblems(facts), ...fencingProblems(facts));
+  found.push(...credentialProblems(facts), ...switchoverProblems(facts), ...fencingProblems(facts));
   found.push(...standbyProblems(facts), ...quotaProblems(facts), ...jobProblems(facts, found));
   const rankOf = (code: Finding["code"]) => problemCodes.indexOf(code);
   return found.sort((left, right) => rankOf(left.code) - rankOf(right.code)).map(completed);

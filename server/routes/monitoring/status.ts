@@ -29,6 +29,11 @@ import { productVersion } from "../../wire/version.ts";
 import { linksInTime, linkStatistics } from "../admin/links.ts";
 import type { ClusterSurvey } from "./overview.ts";
 import { verdictStates } from "./overview_verdict.ts";
+import {
+  certificateEndTimes,
+  credentialsInUse,
+  credentialStatistics,
+} from "./overview_credentials.ts";
 import { fencingFigures, standbyFigures } from "./overview_figures.ts";
 
 /** Time for which `/metrics` waits for the state of the cluster. */
@@ -207,6 +212,7 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges, survey:
 /** The parts of the server that cover the whole node. Any other part knows only the requests of the main thread. */
 type NodeTotals =
   & Parameters<typeof machineLoad>[0]
+  & Parameters<typeof credentialsInUse>[0]
   & Pick<
     RequestServer,
     "counts" | "statistics" | "admissionStatus" | "audit" | "quotas" | "proxy" | "memory"
@@ -236,6 +242,8 @@ async function readMetrics(
     ...treeStatistics(statistics),
     ...cluster,
     ...healthStatistics(overview),
+    ...credentialStatistics(credentialsInUse(server)),
+    certificateEndTime: certificateEndTimes(statistics, links?.links),
     ...linkStatistics(links),
     buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
     valueSizeBytesMax: config.valueSizeBytesMax,

@@ -41,11 +41,23 @@ export interface MadeToken {
   readonly createdAtMicros: number;
   /** Absent if it never expires. */
   readonly expiresAtMicros?: number;
+  /** When a rotation last extended its expiry time. */
+  readonly renewedAtMicros?: number;
   readonly requestsPerSecond?: number;
   /** The rates of its makers up to its tenant, by their ids. They bind it also once those are gone. */
   readonly makerRates?: readonly (readonly [id: string, perSecond: number])[];
   /** The beginning of the last hour in which it was used. */
   readonly usedAtMicros?: number;
+}
+
+/** A token that was revoked or has expired. */
+export interface EndedToken extends Pick<MadeToken, "id" | "name" | "makers"> {
+  /** Lets a node recognize a client that still uses an expired token. From protocol 20. */
+  readonly expired?: {
+    readonly digest: string;
+    readonly fromMicros: number;
+    readonly atMicros: number;
+  };
 }
 
 /** A bound for what the keys under a prefix take on disk. */
@@ -77,7 +89,7 @@ export interface AccessState {
   /** The ids of the last revoked tokens. */
   readonly revokedIds?: readonly string[];
   /** The last revoked or expired tokens. Releases before 0.6.0 add none, so no command may depend on it. */
-  readonly endedTokens?: readonly Pick<MadeToken, "id" | "name" | "makers">[];
+  readonly endedTokens?: readonly EndedToken[];
   /** In the order of their prefixes. */
   readonly quotas: readonly Quota[];
   readonly seals: readonly AuditSeal[];
@@ -93,6 +105,8 @@ export type AccessChange =
     readonly from: string;
     readonly digest: string;
     readonly keepOldMicros: number;
+    /** A new expiry time, which the old secret does not get. From protocol 20. */
+    readonly expiresAtMicros?: number;
     /** The id of the token that asks, if that was made at run time. */
     readonly by?: string;
   }
@@ -140,12 +154,19 @@ export function isOfSecrets({ step }: AccessChange): boolean {
   return step === "create" || step === "rotate" || step === "revoke";
 }
 
-/** Applies a change. @param atMicros The time of its log entry. @param memberIds Those of the cluster. */
+/**
+ * Applies a change.
+ *
+ * @param atMicros The time of its log entry.
+ * @param memberIds Those of the cluster.
+ * @param protocol The recorded cluster version.
+ */
 export function withAccess(
   state: AccessState,
   change: AccessChange,
   atMicros: number,
   memberIds: readonly number[] = [],
+  protocol = 0,
 ): AccessState | AccessRefusal {
   switch (change.step) {
     case "quota":
@@ -162,7 +183,7 @@ export function withAccess(
         ? living.filter((token) => !tokens.includes(token))
         : [];
       return {
-        ...withTokens(state, tokens),
+        ...withTokens(state, tokens, protocol >= 20 ? atMicros : undefined),
         revokedIds: [...revokedIds, ...gone.map(({ id }) => id)].slice(-accessLimits.tokenCount),
         isClosed: state.isClosed || tokens.length > 0,
       };
@@ -170,11 +191,28 @@ export function withAccess(
   }
 }
 
-/** Replaces the tokens, and keeps the names of those that are gone, because writes record only IDs. */
-export function withTokens(state: AccessState, tokens: readonly MadeToken[]): AccessState {
+/**
+ * Replaces the tokens, and keeps the names of those that are gone, because writes record only IDs.
+ *
+ * @param nowMicros If given, it also keeps the digests of those that have expired by then.
+ */
+export function withTokens(
+  state: AccessState,
+  tokens: readonly MadeToken[],
+  nowMicros = -Infinity,
+): AccessState {
   const ids = new Set(tokens.map(({ id }) => id));
   const ended = state.tokens.filter(({ id }) => !ids.has(id))
-    .map(({ id, name, makers }) => ({ id, name, makers }));
+    .map((token): EndedToken => {
+      const { id, name, makers, digest, expiresAtMicros: atMicros = Infinity } = token;
+      const fromMicros = token.renewedAtMicros ?? token.createdAtMicros;
+      return {
+        id,
+        name,
+        makers,
+        ...atMicros <= nowMicros && { expired: { digest, fromMicros, atMicros } },
+      };
+    });
   if (ended.length === 0) return { ...state, tokens };
   const endedTokens = [...state.endedTokens ?? [], ...ended].slice(-endedCountMax);
   return { ...state, tokens, endedTokens };
@@ -205,9 +243,13 @@ function changedTokens(
   if (known.digest !== change.from) {
     return { code: "changing", reason: "The token was rotated concurrently" };
   }
-  const old = { digest: known.digest, untilMicros: atMicros + change.keepOldMicros };
+  const { expiresAtMicros } = change;
+  const oldEndMicros = expiresAtMicros === undefined ? Infinity : known.expiresAtMicros ?? Infinity;
+  const untilMicros = Math.min(atMicros + change.keepOldMicros, oldEndMicros);
+  const old = { digest: known.digest, untilMicros };
   const rotated = {
     ...known,
+    ...expiresAtMicros !== undefined && { expiresAtMicros, renewedAtMicros: atMicros },
     digest: change.digest,
     old: change.keepOldMicros > 0 ? old : undefined,
   };

@@ -413,7 +413,13 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     }
     case "access": {
       const memberIds = state.members.map(({ nodeId }) => nodeId);
-      const access = withAccess(state.access ?? emptyAccess, command.change, atMicros, memberIds);
+      const access = withAccess(
+        state.access ?? emptyAccess,
+        command.change,
+        atMicros,
+        memberIds,
+        state.finalizedProtocol,
+      );
       if ("code" in access) refused(access.code, access.reason);
       return done({ ...state, access });
     }

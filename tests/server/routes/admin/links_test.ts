@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
 import { authority } from "../../../support/certificate_authority.ts";
 import { hasOpenssl } from "../../../support/certificates.ts";
 import { type LinkAdmin, LinkError } from "../../../../server/node/mod.ts";
@@ -154,6 +155,14 @@ Deno.test("metrics of links are those of the reference", async () => {
   }
   ok(text.includes('ankylo_link_state{link="west",state="running"} 1\n'));
   ok(text.includes('ankylo_link_lag_seconds{link="west"} 1.5\n'));
+});
+
+Deno.test("the CA of a link has a metric", { ignore: !hasOpenssl }, async () => {
+  const { cert: ca } = await authority("west", { to: 30 });
+  const text = await (await linked({ list: listOf({ ...west, ca }) }).send("GET", "/metrics"))
+    .text();
+  const endTime = new X509Certificate(ca).validToDate.getTime() / 1_000;
+  ok(text.includes(`ankylo_certificate_end_time{use="link_ca"} ${endTime}\n`));
 });
 
 Deno.test("the overview names links that stand still or are late", async () => {

@@ -1,0 +1,44 @@
+/**
+ * The expiry of the certificates that clients of the etcd port have presented.
+ *
+ * Only handshakes count. An open connection says nothing about the certificate that its client would present now.
+ *
+ * @module
+ */
+import { type CredentialExpiry, isExpiring } from "../telemetry/credential_expiry.ts";
+
+/** A verified certificate of a client. */
+export interface ClientCertificate {
+  /** Its common name. */
+  readonly name: string;
+  readonly startsAtMs: number;
+  readonly endsAtMs: number;
+}
+
+const nameCountMax = 1_000;
+const idleMs = 25 * 3_600_000;
+
+/** Keeps the last certificate of each name. */
+export class ClientCertificates {
+  /** The most recent comes last. */
+  readonly #byName = new Map<string, ClientCertificate & { readonly seenAtMs: number }>();
+
+  note(certificate: ClientCertificate, nowMs: number): void {
+    const { name } = certificate;
+    this.#byName.delete(name);
+    this.#byName.set(name, { ...certificate, seenAtMs: nowMs });
+    if (this.#byName.size > nameCountMax) this.#byName.delete([...this.#byName.keys()][0]);
+  }
+
+  /** Returns the valid certificates that were presented recently. */
+  inUse(nowMs: number): CredentialExpiry[] {
+    return [...this.#byName.values()]
+      .filter(({ endsAtMs, seenAtMs }) => nowMs < endsAtMs && nowMs - seenAtMs < idleMs)
+      .map((certificate) => ({
+        kind: "client_certificate",
+        name: certificate.name,
+        endsAtMs: certificate.endsAtMs,
+        state: isExpiring(certificate, certificate.seenAtMs) ? "expiring" : "valid",
+      }));
+  }
+}
