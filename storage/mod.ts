@@ -25,6 +25,7 @@ export { takeIncrementalBackup } from "./archive/incremental_backup.ts";
 export * from "./archive/tree_builder.ts";
 export * from "./archive/inventory.ts";
 export { renewMetadata } from "./archive/lifecycle_rules.ts";
+export * from "./archive/damage_notices.ts";
 export * from "./archive/deletion_notices.ts";
 export { dropTimeline } from "./archive/timeline_objects.ts";
 export { expireTimelines } from "./archive/expire.ts";
@@ -67,7 +68,13 @@ export { type SegmentWrite, writeLogSegment } from "./archive/log_segment.ts";
 export * from "./archive/configuration_objects.ts";
 export * from "./archive/pending_log.ts";
 export { inParallel } from "./archive/in_parallel.ts";
-export { covers, restorableSpansOf, type Span } from "./archive/restorable_spans.ts";
+export {
+  covers,
+  restorableSpansOf,
+  type Span,
+  uncoveredParts,
+  unionOf,
+} from "./archive/restorable_spans.ts";
 export { Trash } from "./model/trash.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { EncryptedStore } from "./archive/encrypted_store.ts";
@@ -75,7 +82,7 @@ export { checkStore, type Duty, probeAccess } from "./archive/store_check.ts";
 export { type AsOfOptions, type LaterChanges, readArchiveAsOf } from "./archive/archive_as_of.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";
 export { Lineage, predecessorOf } from "./archive/lineage.ts";
-export { verifyArchive, verifySegment } from "./archive/verify.ts";
+export { checkObject, verifyArchive, verifySegment } from "./archive/verify.ts";
 export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } from "./lsm/check.ts";
 export { type CompactionExecutor, InlineCompactionExecutor } from "./merge/executor.ts";
 export { WorkerCompactionExecutor } from "./compaction/executor_worker.ts";

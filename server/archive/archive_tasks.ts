@@ -6,15 +6,22 @@
  */
 import {
   archivedDeclarations,
+  type ArchiveObserver,
   checkStore,
   createLongTermBackup,
+  damagedCountMax,
+  deleteDamageNotice,
   EncryptedStore,
+  ignoreArchiveError,
+  type ObjectStore,
   probeRestore,
+  readDamageNotices,
   readThreats,
   RecoveryTargets,
   type Scratch,
   verifyArchive,
   versionOfWallTime,
+  withObserver,
   withSelectedLogs,
 } from "../node/mod.ts";
 import { RequestError } from "../wire/errors.ts";
@@ -90,7 +97,9 @@ export interface TaskTools extends ExpiryTools {
   readonly past?: string;
   /** The timeline from which that cluster has its data. */
   readonly source?: string;
-  /** Receives the newest damage that makes a time of the cluster's timeline unrestorable, if there is any. */
+  /** Receives the damage that the work meets. By default, the store's observer does. */
+  readonly observer?: ArchiveObserver;
+  /** Receives the newest damage that makes a time unrestorable, if too many objects are damaged to track each. */
   onVerified?(
     damage: { readonly version: number; readonly reason: string } | undefined,
   ): Promise<void>;
@@ -108,11 +117,12 @@ export async function runArchiveTask(
   tools: TaskTools,
   given: ValuesOf<typeof taskQuery>,
 ): Promise<object> {
-  const { store, clock, onProgress } = tools;
+  const { clock, onProgress, observer } = tools;
+  const store = observer ? withObserver(tools.store, observer) : tools.store;
   const { name, past } = given;
   switch (task) {
     case "verify": {
-      const sealed = store instanceof EncryptedStore ? store : undefined;
+      const sealed = tools.store instanceof EncryptedStore ? tools.store : undefined;
       // Only the cluster: the first key of anybody else may be one that it lacks.
       if (tools.past !== undefined) await sealed?.reencryptMetadata();
       sealed?.usedKeyIds.clear();
@@ -131,7 +141,13 @@ export async function runArchiveTask(
           ? { version, reason }
           : []
       ).sort((left, right) => right.version - left.version);
-      if (past === undefined || past === tools.past) await tools.onVerified?.(uncovered.at(0));
+      const untracked = problems.length > damagedCountMax ? uncovered.at(0) : undefined;
+      if (past === undefined || past === tools.past) await tools.onVerified?.(untracked);
+      for (const { name, reason } of problems) store.observer?.onDamage({ name, reason });
+      if (gaps.length > 0 || lastGood === undefined) store.observer?.onChange();
+      if (tools.past === undefined) {
+        await withdrawNotices(store, { past, problems }).catch(ignoreArchiveError);
+      }
       return {
         ...found,
         problems: problems.map(({ version, ...problem }) => ({
@@ -182,7 +198,7 @@ export async function runArchiveTask(
     }
     case "check": {
       const checked = await checkStore({ store, clock });
-      const remarks = [...checked.remarks, ...await probeContents(tools, past)];
+      const remarks = [...checked.remarks, ...await probeContents({ ...tools, store }, past)];
       // A cluster's archiver knows more, and adds its own list.
       if (tools.past !== undefined) return { ...checked, remarks };
       const threats = await readThreats(store, {
@@ -192,6 +208,18 @@ export async function runArchiveTask(
       });
       return { ...checked, remarks, threats };
     }
+  }
+}
+
+/** Deletes the notices about objects that a verification has found intact. Archivers check them again. */
+async function withdrawNotices(
+  store: ObjectStore,
+  { past, problems }: { readonly past?: string; readonly problems: readonly { name: string }[] },
+): Promise<void> {
+  for (const { name } of await readDamageNotices(store)) {
+    if (!name.startsWith(past ?? "") || problems.some((one) => one.name === name)) continue;
+    store.observer?.onChange();
+    await deleteDamageNotice(store, name);
   }
 }
 

@@ -5,19 +5,23 @@
  * @module
  */
 import {
+  type ArchiveObserver,
   covers,
   type ListedBackup,
   listHistoryPoints,
   listRestorePoints,
   longTermNameOf,
   type ManifestCache,
+  type ObjectDamage,
   type ObjectStore,
   type OpenedArchive,
+  readDamageNotices,
   readInventory,
   type RestorePoint,
   type Span,
   type TimelineInventory,
   timelineOf,
+  withObserver,
 } from "../node/mod.ts";
 import {
   described,
@@ -93,13 +97,21 @@ const manifestsRead = new WeakMap<ObjectStore, ManifestCache>();
  * Reads what an archive has.
  *
  * @param archive.past The timeline to show first; the newest by default.
+ * @param options.damaged The objects that are known to be damaged; by default those that have a notice.
  * @throws {ArchiveError}
  */
 export async function readBackups(
   { store, target, url = target, past }: OpenedArchive & { readonly target: string },
+  { damaged, observer }: {
+    readonly damaged?: readonly ObjectDamage[];
+    readonly observer?: ArchiveObserver;
+  } = {},
 ): Promise<Required<BackupsView>> {
   const manifests = manifestsRead.getOrInsertComputed(store, () => new Map() as ManifestCache);
-  const inventory = await readInventory(store, { manifests });
+  const inventory = await readInventory(observer ? withObserver(store, observer) : store, {
+    manifests,
+    damagedObjects: damaged ?? await readDamageNotices(store),
+  });
   const points = new Map(
     await Promise.all(
       inventory.map(async ({ folder }) =>

@@ -6,6 +6,7 @@
  * @module
  */
 import {
+  type DeletionNotice,
   dropTimeline,
   expireTimelines,
   ignoreArchiveError,
@@ -28,19 +29,25 @@ export interface ExpiryTools {
   readonly terms?: KeepTerms;
   /** Adds a loss to the cluster's events. @throws {ShardError} */
   recordLoss?(reason: string): Promise<void>;
+  /** Receives what was deleted on purpose. */
+  onDeleted?(deletion: Deletion): void;
 }
+
+type Deletion = Omit<DeletionNotice, "reason">;
 
 type ExpireRequest = Parameters<typeof expireTimelines>[0];
 
 /** Expires backups, and returns the result as plain JSON. @throws {ArchiveError} */
 export async function expireManually(tools: ExpiryTools, request: ExpireRequest): Promise<object> {
   const { isDryRun = false } = request;
-  const loss = await describeLoss(tools, request);
+  const notice = await describeLoss(tools, request);
+  const loss = notice?.reason ?? null;
   const { start, reason = null, ...found } = await withRecord(
     tools,
-    isDryRun ? null : loss,
+    isDryRun ? null : notice,
     () => expireTimelines(request),
   );
+  if (!isDryRun) tools.onDeleted?.({ timeline: request.timeline, start: start ?? 0 });
   return { isDryRun, ...found, start: start === undefined ? null : timeText(start), reason, loss };
 }
 
@@ -55,7 +62,10 @@ export async function dropManually(
   const loss = longTermNameOf(timeline) === undefined
     ? `This deletes the timeline ${timeline} and its recovery points, regardless of the backup policy`
     : `This deletes the kept backup ${timeline}, which the backup policy never expires`;
-  const deletion = isDryRun ? preview : await withRecord(tools, loss, () => dropTimeline(request));
+  const deletion = isDryRun
+    ? preview
+    : await withRecord(tools, { reason: loss, timeline }, () => dropTimeline(request));
+  if (!isDryRun) tools.onDeleted?.({ timeline });
   return { isDryRun, ...deletion, loss };
 }
 
@@ -63,7 +73,7 @@ export async function dropManually(
 async function describeLoss(
   { store, terms }: ExpiryTools,
   request: ExpireRequest,
-): Promise<string | null> {
+): Promise<DeletionNotice | null> {
   const policy = terms ?? await readArchivedPolicy(store, request.timeline);
   const keepMs = policy?.keepMs ?? Infinity;
   const keepFullCount = policy?.keepFullCount ?? 1;
@@ -74,8 +84,9 @@ async function describeLoss(
   const what = start === undefined
     ? "the backups of ended timelines"
     : `the backups of times before ${timeText(start)}`;
-  return `This overrides the backup policy (${termsText(keepMs, keepFullCount)}) with ` +
+  const reason = `This overrides the backup policy (${termsText(keepMs, keepFullCount)}) with ` +
     `${termsText(request.keepMs, request.keepFullCount)}, and deletes ${what}`;
+  return { reason, timeline: request.timeline, start: start ?? 0 };
 }
 
 function termsText(keepMs: number, keepFullCount: number): string {
@@ -87,9 +98,10 @@ function termsText(keepMs: number, keepFullCount: number): string {
 /** Records a loss, and deletes. A full archive may have room for the record only afterwards. */
 async function withRecord<Result>(
   tools: ExpiryTools,
-  loss: string | null,
+  loss: DeletionNotice | null,
   remove: () => Promise<Result>,
 ): Promise<Result> {
+  if (loss !== null) tools.store.observer?.onChange();
   if (loss === null || await record(tools, loss)) return await remove();
   const result = await remove();
   await record(tools, loss);
@@ -97,10 +109,16 @@ async function withRecord<Result>(
 }
 
 /** Records a loss as an event, or else as a notice in the archive. Returns false if neither is possible. */
-async function record({ store, clock, recordLoss }: ExpiryTools, loss: string): Promise<boolean> {
+async function record(
+  { store, clock, recordLoss }: ExpiryTools,
+  loss: DeletionNotice,
+): Promise<boolean> {
   const atMicros = clock.wallMicros();
-  const reason = `backup expire ran at ${timeText(atMicros)}. ${loss}`;
+  const reason = `backup expire ran at ${timeText(atMicros)}. ${loss.reason}`;
   return await recordLoss?.(reason).then(() => true, ignore(ShardError)) ??
-    await putDeletionNotice(store, { atMicros, reason }).then(() => true, ignoreArchiveError) ??
+    await putDeletionNotice(store, { ...loss, atMicros, reason }).then(
+      () => true,
+      ignoreArchiveError,
+    ) ??
     false;
 }

@@ -36,6 +36,7 @@ export interface CliIo {
 }
 
 const encoder = new TextEncoder();
+const pending = new WeakMap<CliIo, (() => Promise<void>)[]>();
 
 /** Returns the terminal of this process. */
 export function processIo(): CliIo {
@@ -98,4 +99,14 @@ function listVariables(): readonly string[] | undefined {
   };
   if (isGranted()) return Object.keys(Deno.env.toObject());
   return isGranted("ANKYLO_ANY_NAME") ? undefined : [];
+}
+
+/** Registers work for the end of the command that uses `io`, whether it succeeds or fails. */
+export function atCommandEnd(io: CliIo, work: () => Promise<void>): void {
+  pending.getOrInsert(io, []).push(work);
+}
+
+/** Runs the work of {@linkcode atCommandEnd}. */
+export async function endCommand(io: CliIo): Promise<void> {
+  for (const work of pending.get(io)?.splice(0) ?? []) await work();
 }

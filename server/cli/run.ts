@@ -9,7 +9,7 @@
 import { type Command, CommanderError } from "commander";
 import { ConfigError } from "../config/config_error.ts";
 import { CliError, exitCodes, oneLine } from "./support/cli_error.ts";
-import type { CliIo } from "./cli_io.ts";
+import { type CliIo, endCommand } from "./cli_io.ts";
 import type { CommandLine } from "./support/command_line.ts";
 import { addSummaries, commandEntries, programOutline, takesKeys } from "./outline.ts";
 import { permissionAdvice } from "../config/permission_advice.ts";
@@ -30,6 +30,7 @@ export async function runCli(args: readonly string[], io: CliIo): Promise<number
       // Without a verb there is nothing to run but help; with a wrong one commander suggests another.
       await program.parseAsync(args.length === 0 ? ["--help"] : [...args], { from: "user" });
     } finally {
+      await endCommand(io);
       if (printed !== "") await io.write(printed);
     }
     if (broken !== undefined) throw broken;

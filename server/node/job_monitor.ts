@@ -51,7 +51,7 @@ export class JobMonitor extends PeriodicTask {
   #troubles: readonly JobTrouble[] = [];
 
   constructor(clock: Clock, election: ElectionSetting = {}) {
-    super({ clock, periodMs: jobSampleMs, run: () => this.#sample() });
+    super({ clock, periodMs: jobSampleMs, run: () => this.sample() });
     this.#clock = clock;
     this.#failureMs = electionWaitMs(election, jobFailureMs);
     this.start();
@@ -66,7 +66,14 @@ export class JobMonitor extends PeriodicTask {
     this.#sources.push(source);
   }
 
-  #sample(): void {
+  /** Returns the last error of any of some jobs, however recent. */
+  lastErrorOf(jobs: readonly JobName[]): string | undefined {
+    return this.#observed.values().find(({ job, failure }) => failure && jobs.includes(job))
+      ?.failure;
+  }
+
+  /** Samples all jobs now. */
+  sample(): void {
     const nowMs = this.#clock.monotonicMs();
     const observed = new Map<string, Observed>();
     for (const source of this.#sources) {

@@ -42,6 +42,11 @@ export const backupExamples: Examples = {
         archivedTo: "2026-12-27T11:43:10.565467Z",
         backlogBytes: 80,
         gaps: [],
+        window: {
+          state: "restorable",
+          spans: [{ from: "2026-12-27T11:43:09.625410Z", to: "2026-12-27T11:43:10.565467Z" }],
+          threats: [],
+        },
         job: null,
         lastFull: "2026-12-27T11:43:09.625410Z",
         lastBackup: "2026-12-27T11:43:09.625410Z",

@@ -56,6 +56,7 @@ export {
   type StoredPolicy,
   timelinesOf,
   type UncoveredDamage,
+  type WindowRecord,
 } from "../cluster/state/archive_state.ts";
 export * from "../cluster/state/cluster_role.ts";
 export {

@@ -20,6 +20,7 @@ const inTimeline: readonly string[] = [
   `backup/${version}-${version}-[a-z0-9]+/(?:[0-9-]+[.]sst|manifest[.]json|verified)`,
   `point/${label}`,
   "aborted/[0-9]+",
+  `discarded/${version}`,
   `(?:drill|config|clock)/${version}[.]json`,
   `pending/${version}-${version}-[0-9a-f]{8}/${version}-${version}[.]sst`,
   `pending/${version}-${version}-[0-9a-f]{8}/(?:config|clock)/${version}[.]json`,
@@ -34,6 +35,7 @@ const layouts: readonly (readonly RegExp[])[] = [
   "revoked/[0-9a-f]{16}",
   `check/${version}`,
   `deleted/${version}[.]json`,
+  "damaged/[0-9a-f]{8}[.]json",
 ].map((path) => path.split("/").map((part) => new RegExp(`^${part}$`)));
 
 /** Restore points with a name such as `v1.2`. `README.txt` has the same form, so the content decides. */

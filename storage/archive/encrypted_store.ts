@@ -53,6 +53,7 @@ export interface EncryptedStoreOptions {
 export class EncryptedStore implements ObjectStore {
   /** Ids of the keys that the objects read so far were encrypted with. */
   readonly usedKeyIds: Set<string> = new Set();
+  observer: ObjectStore["observer"];
   readonly #inner: ObjectStore;
   readonly #options: EncryptedStoreOptions;
   readonly #keys: ReadonlyMap<string, NamedKey>;

@@ -84,7 +84,7 @@ export async function fetchSegment(
   const name = segmentName(segment);
   try {
     if (segment.job === undefined) {
-      const metadata = await fetchLog(segment, download);
+      const metadata = await observed(options.store, name, () => fetchLog(segment, download));
       const runs = tables.map(({ meta }) => [meta]);
       return { ...files, backup: undefined, metadata, runs };
     }
@@ -120,6 +120,23 @@ export async function checkTable(
   }
 }
 
+/** Reads an object, and tells the store's observer if it is corrupt or missing. */
+async function observed<Result>(
+  store: ObjectStore,
+  name: string,
+  read: () => Promise<Result>,
+): Promise<Result> {
+  try {
+    return await read();
+  } catch (error) {
+    const failure = isCorruption(error) ? fetchFailure(name, error) : error;
+    if (failure instanceof ArchiveError && failure.code === "object_damaged") {
+      store.observer?.onDamage({ name, reason: failure.message });
+    }
+    throw error;
+  }
+}
+
 function fetchFailure(name: string, error: unknown): unknown {
   if (!isCorruption(error)) return asStorageError(error);
   return new ArchiveError("object_damaged", `Cannot use ${name}: ${error.message}`, {
@@ -128,9 +145,13 @@ function fetchFailure(name: string, error: unknown): unknown {
 }
 
 /** Reads the manifest in a backup's folder. @throws {ArchiveError} `object_damaged` if it is corrupt or missing. */
-export async function fetchManifest(name: string, store: ObjectStore): Promise<Backup> {
+export function fetchManifest(name: string, store: ObjectStore): Promise<Backup> {
   const path = `${name}manifest.json`;
-  return decodeManifest(path, await fetchObject(path, { store }));
+  return observed(
+    store,
+    path,
+    async () => decodeManifest(path, await fetchObject(path, { store })),
+  );
 }
 
 /** Tells whether a table may have tree keys that begin with a prefix. */
@@ -192,7 +213,11 @@ async function fetchLog(segment: Segment, options: Download): Promise<SegmentMet
   return JSON.parse(new TextDecoder().decode(metadata)) as SegmentMetadata;
 }
 
-async function fetchTable(
+function fetchTable(folder: string, table: ArchivedTable, options: Download): Promise<void> {
+  return observed(options.store, folder + table.name, () => downloadTable(folder, table, options));
+}
+
+async function downloadTable(
   folder: string,
   { name, tree, level, crc32: wanted, meta: written }: ArchivedTable,
   options: Download,

@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { segmentOfObject } from "./damage_notices.ts";
 import { fetchManifest } from "./fetched_segment.ts";
 import {
   type History,
@@ -15,8 +16,8 @@ import {
 } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
 import type { Backup } from "./manifest.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
-import { restorableSpansOf, type Span } from "./restorable_spans.ts";
+import { ArchiveError, type ObjectDamage, type ObjectStore } from "./object_store.ts";
+import { gapsOf, restorableSpansOf, type Span } from "./restorable_spans.ts";
 import {
   isBaseBackup,
   newestEndOf,
@@ -26,6 +27,7 @@ import {
 } from "./segment.ts";
 import {
   abortMarkerName,
+  lastDiscardIn,
   listTimelineRecords,
   longTermNameOf,
   timelineOf,
@@ -84,6 +86,8 @@ export interface InventoryOptions {
   readonly manifests?: ManifestCache;
   /** The names of backups that are known to be corrupt. */
   readonly damaged?: ReadonlySet<string>;
+  /** Objects that are known to be corrupt or missing. Their segments do not count. */
+  readonly damagedObjects?: readonly ObjectDamage[];
   /** A listing of `prefix` that the caller has already. */
   readonly listing?: ArchiveListing;
   /** The backups whose manifests are read; all by default. The others are assumed to be intact. */
@@ -120,11 +124,19 @@ export async function readInventory(
   const inaccessible = refused.size === 0
     ? []
     : listing.segments.filter((segment) => refused.has(segmentName(segment)));
-  const backups = describeBackups(listing, { manifests, corrupt });
+  const unusable = new Set((options.damagedObjects ?? []).flatMap(({ name }) => {
+    const segment = segmentOfObject(name);
+    return segment === undefined ? [] : segmentName(segment);
+  }));
+  const isUsable = (segment: Segment): boolean =>
+    unusable.size === 0 || !unusable.has(segmentName(segment));
+  const backups = describeBackups(listing, { manifests, corrupt }).map((backup) =>
+    isUsable(backup.segment) ? backup : { ...backup, flaw: backup.flaw ?? "it is corrupt" }
+  );
   const log = listing.segments.filter(({ job }) => job === undefined);
   const usable = backups.filter(({ flaw, name }) => flaw === undefined && !damaged?.has(name))
-    .map(({ segment }) => segment).concat(log);
-  return [...listing.histories].map(([folder, history]) => {
+    .map(({ segment }) => segment).concat(log.filter(isUsable));
+  const inventory = [...listing.histories].map(([folder, history]) => {
     const ownLog = segmentsOfHistory(history.slice(-1), log);
     const sizes = ownLog.map((segment) => listing.sizes.get(segmentName(segment)) ?? 0);
     return {
@@ -140,6 +152,26 @@ export async function readInventory(
       logSizeBytes: sizes.reduce((total, size) => total + size, 0),
     };
   });
+  if (store.observer && inventory.some((timeline) => hasLoss(timeline, listing))) {
+    store.observer.onChange();
+  }
+  return inventory;
+}
+
+/** Tells whether a timeline has log that cannot be restored, or a backup that cannot be used. */
+function hasLoss(
+  { folder, history, restorableSpans, inaccessible, backups }: TimelineInventory,
+  { segments, names }: ArchiveListing,
+): boolean {
+  if (backups.some(({ isComplete, flaw }) => isComplete && flaw !== undefined)) return true;
+  if (longTermNameOf(folder) !== undefined) return false;
+  const log = segmentsOfHistory(history, segments).filter(({ job }) => job === undefined);
+  const discarded = lastDiscardIn(names);
+  const start = restorableSpans.at(0)?.from ?? Infinity;
+  // One segment may precede the first backup.
+  return inaccessible.length > 0 ||
+    log.filter(({ from, to }) => from > discarded && to < start).length > 1 ||
+    gapsOf(log, restorableSpans).some(({ from }) => from >= discarded);
 }
 
 /** Lists the timelines and long-term backups under a prefix, and their ancestors' objects. @throws {ArchiveError} */

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { corrupt, type ObjectStore } from "./object_store.ts";
+import { ArchiveError, corrupt, type ObjectStore } from "./object_store.ts";
 import { checksumText } from "./segment.ts";
 import { ignoring } from "../env/mod.ts";
 
@@ -36,8 +36,17 @@ export async function getMetadata<Content>(
   store: ObjectStore,
   name: string,
 ): Promise<Content | undefined> {
-  const bytes = await store.get(name);
-  return bytes && decodeMetadata<Content>(name, bytes);
+  try {
+    const bytes = await store.get(name);
+    return bytes && decodeMetadata<Content>(name, bytes);
+  } catch (error) {
+    if (
+      error instanceof ArchiveError && error.code === "object_damaged" && isMetadataObject(name)
+    ) {
+      store.observer?.onDamage({ name, reason: error.message });
+    }
+    throw error;
+  }
 }
 
 /** Verifies the checksum, and returns the other fields unvalidated. @throws {ArchiveError} `object_damaged` */

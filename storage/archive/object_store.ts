@@ -68,6 +68,19 @@ export interface ListOptions {
   readonly after?: string;
 }
 
+/** A corrupt or missing object. */
+export interface ObjectDamage {
+  readonly name: string;
+  readonly reason: string;
+}
+
+/** Receives what the readers of a store find, even if they go on by another route. */
+export interface ArchiveObserver {
+  onDamage(damage: ObjectDamage): void;
+  /** The archive may restore other times than its archiver believes: a listing has a gap, or backups were deleted. */
+  onChange(): void;
+}
+
 /** Named objects. Failed calls reject with {@linkcode ArchiveError}. */
 export interface ObjectStore {
   /** Warnings about the store's configuration, such as a lifecycle rule, that its responses have revealed. */
@@ -78,6 +91,7 @@ export interface ObjectStore {
   readonly respondedAtMs?: number;
   /** The folders of the pending logs that this view reads (`pending_log.ts`). */
   readonly pendingFolders?: readonly string[];
+  readonly observer?: ArchiveObserver;
   /** Stores an object, durably. `bytes` must not change until it resolves. */
   put(name: string, bytes: Uint8Array): Promise<void>;
   /** Returns the content of an object, in a buffer that the caller owns; undefined if there is none. */
@@ -121,6 +135,9 @@ export function wrapStore(
     get: (name) => intercept(() => store.get(name)),
     list: (prefix, options) => intercept(() => store.list(prefix, options)),
     delete: (name) => intercept(() => store.delete(name)),
+    get observer() {
+      return store.observer;
+    },
     get remarks() {
       return store.remarks;
     },
@@ -131,4 +148,13 @@ export function wrapStore(
       return store.respondedAtMs;
     },
   };
+}
+
+/** Returns a view of a store whose readers report to an observer. */
+export function withObserver(store: ObjectStore, observer: ArchiveObserver): ObjectStore {
+  return Object.defineProperties(wrapStore(store, (call) => call()), {
+    observer: { value: observer },
+    pendingFolders: { value: store.pendingFolders },
+    copy: { value: store.copy?.bind(store) },
+  });
 }

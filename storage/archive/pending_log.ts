@@ -164,6 +164,7 @@ export function withPendingLog(
     name.startsWith(logFolder) && isReplaced(name) ? folder + name.slice(logFolder.length) : name;
   return {
     pendingFolders: [...store.pendingFolders ?? [], folder],
+    observer: store.observer,
     get: (name) => store.get(storedName(name)),
     put: (name, bytes) => store.put(name, bytes),
     delete: (name) => store.delete(storedName(name)),

@@ -45,6 +45,29 @@ export function gapsOf(log: readonly Segment[], spans: readonly Span[]): readonl
     .filter(({ from, to }) => from < to && to >= first.to);
 }
 
+/** Returns the parts of `wanted` above a version that `spans` lack, each between the versions that bound it. */
+export function uncoveredParts(
+  wanted: readonly Span[],
+  spans: readonly Span[],
+  above: number,
+): Span[] {
+  const holes = [...spans, undefined].map((next, index) => ({
+    from: index === 0 ? -Infinity : spans[index - 1].to,
+    to: next?.from ?? Infinity,
+  }));
+  return wanted.flatMap((span) =>
+    holes.map(({ from, to }) => ({
+      from: Math.max(from, span.from, above),
+      to: Math.min(to, span.to),
+    })).filter(({ from, to }) => from < to || (from === to && !covers(spans, to)))
+  );
+}
+
+/** Returns the union of disjoint spans and any others, as disjoint spans. */
+export function unionOf(spans: readonly Span[], others: readonly Span[]): readonly Span[] {
+  return others.reduce(withSpan, spans);
+}
+
 /** Adds a span, and merges it with those that it touches. */
 function withSpan(spans: readonly Span[], added: Span): Span[] {
   const before = spans.filter(({ to }) => to < added.from);

@@ -10,7 +10,7 @@
  */
 import { decodeMetadata, putMetadata } from "./metadata_object.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
-import { parseVersionName } from "./segment.ts";
+import { parseVersionName, versionName } from "./segment.ts";
 
 /** The description of a timeline. On disk. */
 export interface TimelineRecord {
@@ -113,6 +113,19 @@ export async function deleteTimelineRecord(store: ObjectStore, name: string): Pr
 /** Returns the name of the empty object which shows that a timeline's primary has aborted a switchover. */
 export function abortMarkerName(timeline: string, switchoverId = 0): string {
   return `${timeline}/aborted/${switchoverId}`;
+}
+
+/** Returns the name of the empty object which shows that a timeline's backlog was discarded up to a version. */
+export function discardMarkerName(folder: string, version: number): string {
+  return `${folder}discarded/${versionName(version)}`;
+}
+
+/** Returns the version of the newest such marker among some names, or 0. */
+export function lastDiscardIn(names: Iterable<string>): number {
+  return Iterator.from(names).reduce((last, name) => {
+    const version = /\/discarded\/([^/]+)$/.exec(name)?.[1];
+    return version === undefined ? last : Math.max(last, parseVersionName(version));
+  }, 0);
 }
 
 /** Returns the time at which a timeline came into use. The log of a promoted standby begins earlier, at the branch. */

@@ -8,12 +8,13 @@
  */
 import { type Clock, noKeyId } from "../env/mod.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
+import { segmentOfObject } from "./damage_notices.ts";
 import { checkTable, fetchManifest, type FetchOptions, fetchSegment } from "./fetched_segment.ts";
 import { segmentsOfHistory } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
 import { type ArchiveListing, listArchive } from "./inventory.ts";
 import { getMetadata, isMetadataObject } from "./metadata_object.ts";
-import { ArchiveError } from "./object_store.ts";
+import { ArchiveError, asCorruption, type ObjectDamage as Damage } from "./object_store.ts";
 import { covers, gapsOf, restorableSpansOf, type Span } from "./restorable_spans.ts";
 import { findRoute, type Segment, segmentName, segmentsIn } from "./segment.ts";
 import { jobSlices } from "./segment_merge.ts";
@@ -31,12 +32,6 @@ interface SegmentRequest extends VerifyOptions {
   readonly segment: Segment;
   /** Ignores the store's refusal to change a backup's marker. */
   readonly allowsReadOnlyStore?: boolean;
-}
-
-/** A corrupt or missing object. */
-interface Damage {
-  readonly name: string;
-  readonly reason: string;
 }
 
 /** A corrupt or missing object, and its effect. */
@@ -147,6 +142,41 @@ export async function verifySegment(request: SegmentRequest): Promise<readonly D
     request.onKey?.(fetched.tables[0].keyId ?? noKeyId);
   });
   return problems;
+}
+
+/**
+ * Reads one object, and returns why it is damaged. An object is intact if it was deleted with all that refers to it.
+ *
+ * @throws {ArchiveError} Also `key_missing`. @throws {StorageError} If the scratch directory fails.
+ */
+export async function checkObject(
+  name: string,
+  options: VerifyOptions,
+): Promise<string | undefined> {
+  const { store } = options;
+  const segment = segmentOfObject(name);
+  const problems: Damage[] = [];
+  if (segment === undefined) {
+    if (isMetadataObject(name)) await recordDamage(name, problems, () => getMetadata(store, name));
+    return problems.at(0)?.reason;
+  }
+  const folder = segmentName(segment);
+  const manifest = `${folder}manifest.json`;
+  if (segment.job === undefined) problems.push(...await verifySegment({ ...options, segment }));
+  else {
+    await recordDamage(name, problems, async () => {
+      const { tables, changes } = await fetchManifest(folder, store);
+      options.checkChanges?.(changes);
+      const table = tables.find((one) => folder + one.name === name);
+      if (table !== undefined) await checkTable(folder, table, { ...options, ...jobSlices });
+    });
+  }
+  if (problems.length === 0) return undefined;
+  for (const mark of segment.job === undefined ? [name] : [manifest, `${folder}verified`]) {
+    // A listing could be stale. An object that cannot be decrypted exists too.
+    if (await store.get(mark).catch(asCorruption) !== undefined) return problems[0].reason;
+  }
+  return undefined;
 }
 
 /** Verifies a backup, and sets or removes its marker. */

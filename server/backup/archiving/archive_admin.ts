@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Span } from "../../../storage/mod.ts";
+import type { ObjectDamage, Span } from "../../../storage/mod.ts";
 import type { JobState } from "../../../storage/env/mod.ts";
 import type { ArchiveState } from "../../../sharding/backup/mod.ts";
 import type { JobKind } from "./schedule.ts";
@@ -50,6 +50,8 @@ export interface DrillReport {
 export interface JobStatistics {
   /** The running job. */
   readonly job: JobProgress & { readonly kind: string; readonly startedAtMs: number } | undefined;
+  /** The error after which a job waits to try again. */
+  readonly jobError: string | undefined;
   /** The time of the timeline's own last base backup. */
   readonly lastFullAtMs: number | undefined;
   /** The time for which a scheduled full backup has been due, or 0. */
@@ -90,7 +92,21 @@ export interface ShippingStatistics {
   readonly gaps: readonly ArchiveGap[];
 }
 
+/** The verdict on the recovery window (`recovery_window.ts`). */
+export interface WindowVerdict {
+  /**
+   * `restorable`: a restore to any version in `spans` is exact, unless there is damage that nothing has read yet.
+   * `none`: there is no full backup yet. `unknown`: the archive has not been listed, or cannot be reached.
+   */
+  readonly state: "restorable" | "threatened" | "none" | "unknown";
+  /** The versions that are not known to be lost, oldest first. */
+  readonly spans: readonly Span[];
+  readonly threats: readonly string[];
+  readonly damaged: readonly ObjectDamage[];
+}
+
 /** All that an archiver knows about its archive. */
 export interface ArchiveStatus extends ShippingStatistics, Partial<JobStatistics> {
   readonly state: ArchiveState;
+  readonly window?: WindowVerdict;
 }

@@ -28,6 +28,7 @@ import type {
   RetryScope,
   ShardLeader,
   VersionGate,
+  WindowRecord,
 } from "../../../sharding/backup/mod.ts";
 import type { NodePolicy } from "../policy/backup_policy.ts";
 import type { Coverage } from "./coverage.ts";
@@ -123,6 +124,8 @@ export interface TimelineContext
   readonly target: string;
   /** The archive's store. Its calls reject once `signal` is aborted, even if they hang. */
   readonly store: ObjectStore;
+  /** The same store, with listings that include this archiver's latest uploads. */
+  readonly consistentStore?: ObjectStore;
   /** The timeline's folder in the archive, with a trailing "/". */
   readonly folder: string;
   /** The timeline from which the cluster was restored, or which it followed. */
@@ -157,6 +160,12 @@ export interface ArchiveContext extends TimelineContext {
   readonly shippedBytes: number;
   /** Returns the archive's state, with the position of the last upload. */
   state(): ArchiveState;
+  /** Returns the error of the store while the log cannot be uploaded. */
+  shippingError?(): string | undefined;
+  /** Commits the findings of a survey. @throws {ShardError} */
+  commitWindow?(record: WindowRecord): Promise<void>;
+  /** Called after each survey. */
+  onSurvey?(): void;
   /** Ships the log without delay, and resolves once it includes a version. */
   archived(version: number): Promise<void>;
 }

@@ -14,21 +14,22 @@ import {
   Semaphore,
 } from "../../../storage/env/mod.ts";
 import {
-  type Backup,
+  type ArchiveObserver,
+  deleteSurveyRequest,
+  type DeletionNotice,
   expireTimelines,
-  ignoreArchiveError,
+  isSurveyRequested,
   type ListedBackup,
   LogConsolidator,
-  readInventory,
+  type ObjectDamage,
   renewMetadata,
-  segmentName,
-  type Span,
-  takeDeletionNotices,
   takeIncrementalBackup,
-  type TimelineInventory,
+  timelineOf,
   verifySegment,
+  withObserver,
 } from "../../../storage/mod.ts";
 import { archivedDeclarations, pause } from "../../../sharding/backup/mod.ts";
+import { withCallTimeout } from "../abortable_store.ts";
 import { eventOf } from "../archive_event.ts";
 import type { ArchivePolicy } from "./archive_policy.ts";
 import { defaultPolicy } from "../policy/backup_policy.ts";
@@ -36,9 +37,9 @@ import { isOperationalError, withArchiveErrors } from "../scratch_job.ts";
 import type { DrillReport, JobStatistics } from "./archive_admin.ts";
 import type { ArchiveContext } from "./archive_context.ts";
 import { type BackupOutcome, newJobId, takeBaseBackup } from "./base_backup.ts";
-import { staleListingMsMax } from "./coverage.ts";
-import { drill, lastDrill } from "./drill.ts";
+import { drill } from "./drill.ts";
 import { JobQueue, type ProgressListener } from "./job_queue.ts";
+import { RecoveryWindow, type Survey, type VerdictFacts } from "./recovery_window.ts";
 import {
   type BackupSchedule,
   dueJobs,
@@ -47,18 +48,15 @@ import {
   jobKinds,
   repairPauseMsMin,
 } from "./schedule.ts";
-import { findLostLog, windowBase, type WindowFacts, windowThreats } from "./window_threats.ts";
 
 type JobPolicy = Pick<ArchivePolicy, "schedule" | "confirm">;
 
-interface Survey {
-  readonly atMs: number;
-  /** Oldest first. */
-  readonly backups: readonly ListedBackup[];
-  readonly lastDrill: DrillReport | undefined;
-  readonly timeline: TimelineInventory | undefined;
-  readonly hasKeptBackups: boolean;
-  readonly lostLog: readonly Span[];
+/** What an operator's command has learned about the archive, or done to it. */
+export interface ArchiveNews {
+  readonly damaged?: readonly ObjectDamage[];
+  /** Set if damaged objects may have been repaired or deleted. */
+  readonly mayBeRepaired?: boolean;
+  readonly deletion?: Omit<DeletionNotice, "reason">;
 }
 
 const pollMs = 60_000;
@@ -66,6 +64,10 @@ const retryMs = 5_000;
 /** Operators and lifecycle rules can also change the archive. */
 const surveyAgeMsMax = 3_600_000;
 const repairPauseMsMax = 3_600_000;
+const requestBackoffMs = 30_000;
+/** Expiry runs once the store has refused uploads for this long, and then at the interval. */
+const freeingDelayMs = 10_000;
+const freeingIntervalMs = 30_000;
 
 /** Runs the jobs of one timeline while this node is the archiver. */
 export class ArchiveJobs {
@@ -73,7 +75,9 @@ export class ArchiveJobs {
   readonly #policy: JobPolicy;
   readonly #queue: JobQueue;
   readonly #consolidator: LogConsolidator;
-  readonly #manifests = new Map<string, Backup>();
+  readonly #window: RecoveryWindow;
+  /** Receives the damage that any job meets. */
+  readonly #observer: ArchiveObserver;
   /** Keeps an earlier listing from replacing a later one. */
   readonly #surveys = new Semaphore(1);
   readonly #surveyJob = new JobTracker();
@@ -82,7 +86,10 @@ export class ArchiveJobs {
   /** Problems that jobs have found without failing themselves. */
   readonly #findings: Partial<Record<JobKind | "policy", string>> = {};
   #scheduling: Promise<void> | undefined;
-  #survey: Survey | undefined;
+  #serving: Promise<void> | undefined;
+  #freeing: Promise<void> | undefined;
+  #nextRequestMs = 0;
+  #nextFreeingMs: number;
   #isSurveyStale = true;
   #fullDueMs = Infinity;
   /** The policy of the last expiry. A newly verified backup clears it, because more may expire then. */
@@ -94,10 +101,14 @@ export class ArchiveJobs {
 
   constructor(context: ArchiveContext, policy: JobPolicy, consolidatedSizeBytesMax?: number) {
     this.#context = context;
+    this.#window = new RecoveryWindow(context, policy);
+    this.#observer = { onDamage: (one) => this.#window.damaged.suspect(one), onChange() {} };
+    this.#nextFreeingMs = context.clock.monotonicMs() + freeingDelayMs;
     this.#policy = policy;
     this.#queue = new JobQueue(context, (kind, onProgress) => this.#execute(kind, onProgress));
     this.#consolidator = new LogConsolidator({
       ...context,
+      store: withObserver(context.store, this.#observer),
       sizeBytesMax: consolidatedSizeBytesMax,
     });
     this.#lastConsolidation = { atMs: this.#nowMs, shippedBytes: context.shippedBytes };
@@ -125,15 +136,42 @@ export class ArchiveJobs {
     };
   }
 
-  /** The known threats to the recovery window. */
-  get threats(): readonly string[] {
-    return windowThreats(this.#windowFacts);
+  /** The known threats to the recovery window; undefined until the archive has been listed. */
+  get threats(): readonly string[] | undefined {
+    return this.#window.threats;
+  }
+
+  /** What the verdict on the recovery window needs from the surveys. */
+  get windowFacts(): Pick<VerdictFacts, "spans" | "isCurrent" | "damaged"> {
+    const { spans, damaged } = this.#window;
+    const isCurrent = this.#surveyJob.failure === undefined;
+    return { spans: this.#survey && spans, isCurrent, damaged: damaged.all };
   }
 
   /** Lists the archive now, after an operator may have changed it. @throws {ArchiveError} */
-  resurvey(): Promise<void> {
+  resurvey({ damaged = [], mayBeRepaired, deletion }: ArchiveNews = {}): Promise<void> {
+    for (const one of damaged) this.#window.damaged.suspect(one);
+    if (mayBeRepaired) this.#window.damaged.recheckAll();
+    if (deletion !== undefined) this.#window.giveUp(deletion);
     this.#isSurveyStale = true;
     return this.#refreshSurvey();
+  }
+
+  /** Starts the work that must not wait for the scheduler, which a long job occupies. Call it every few seconds. */
+  poll(): void {
+    const { clock, signal } = this.#context;
+    if (signal.aborted) return;
+    if (this.#context.shippingError?.() === undefined) {
+      this.#serving ??= this.#serveRequests().finally(() => this.#serving = undefined);
+    }
+    const nowMs = clock.monotonicMs();
+    // A short outage needs no remedy.
+    if (!this.#isStoreRefusing) this.#nextFreeingMs = nowMs + freeingDelayMs;
+    if (nowMs < this.#nextFreeingMs) return;
+    this.#freeing ??= this.#freeSpace().finally(() => {
+      this.#freeing = undefined;
+      this.#nextFreeingMs = clock.monotonicMs() + freeingIntervalMs;
+    });
   }
 
   /** Starts the scheduler. */
@@ -144,7 +182,7 @@ export class ArchiveJobs {
   /** Resolves once nothing runs. The context's signal must be aborted first. */
   async stop(): Promise<void> {
     await this.#scheduling;
-    await this.#queue.drained;
+    await Promise.all([this.#queue.drained, this.#serving, this.#freeing]);
   }
 
   /** Queues a job, or joins one of the same kind. */
@@ -192,11 +230,8 @@ export class ArchiveJobs {
     return this.#context.replica.versionNow / 1_000;
   }
 
-  get #windowFacts(): WindowFacts {
-    const lifecycleRule = this.#context.lifecycleRule?.();
-    const { schedule } = this.#policy;
-    const { damage } = this.#context.state();
-    return { ...this.#survey, schedule, nowMs: this.#nowMs, lifecycleRule, damage };
+  get #survey(): Survey | undefined {
+    return this.#window.lastSurvey;
   }
 
   async #dueJobs(): Promise<JobKind[]> {
@@ -261,39 +296,80 @@ export class ArchiveJobs {
   }
 
   async #surveyIfStale(): Promise<void> {
-    const { store, folder, coverage, reportEvent } = this.#context;
-    const atMs = this.#nowMs;
-    const isValid = !this.#isSurveyStale && this.#surveyJob.failure === undefined &&
-      !coverage.needsListing && atMs - (this.#survey?.atMs ?? 0) < surveyAgeMsMax;
+    const { coverage, signal } = this.#context;
+    const { atMs = 0, isSettled = false } = this.#survey ?? {};
+    const isValid = !this.#isSurveyStale && this.#surveyJob.failure === undefined && isSettled &&
+      !coverage.needsListing && !this.#window.damaged.hasSuspects &&
+      this.#nowMs - atMs < surveyAgeMsMax;
     if (isValid) return;
     this.#isSurveyStale = false;
-    const { position } = this.#context.state();
-    const options = { prefix: folder, manifests: this.#manifests, damaged: this.#damaged };
-    // Cold storage and retired keys affect the oldest objects first, so that manifest is read again.
-    const oldest = windowBase(this.#windowFacts) ?? this.#usableBackups.at(0);
-    if (oldest !== undefined) this.#manifests.delete(segmentName(oldest.segment));
-    const inventory = await readInventory(store, options);
-    const timeline = inventory.find((one) => one.folder === folder);
-    const gaps = timeline ? findLostLog(timeline, this.#context.uploadedFrom?.() ?? 0) : [];
-    // A listing may omit the newest segments, so a recent gap needs another survey.
-    const lostLog = gaps.filter(({ to }) => to / 1_000 <= atMs - staleListingMsMax);
-    this.#isSurveyStale ||= lostLog.length < gaps.length;
-    this.#survey = {
-      atMs,
-      backups: timeline?.backups ?? [],
-      timeline,
-      hasKeptBackups: inventory.some((one) => one !== timeline),
-      lostLog,
-      lastDrill: await lastDrill(this.#context),
-    };
-    coverage.recordListing(timeline?.restorableSpans ?? [], position);
-    await takeDeletionNotices(store, (text) => reportEvent(eventOf("backups_deleted", text)))
-      .catch(ignoreArchiveError);
+    const before = this.#window.damaged.all;
+    await withArchiveErrors(() => this.#window.survey(this.#damaged), signal);
+    const { all } = this.#window.damaged;
+    // A corrupt backup counts again once its objects are repaired.
+    for (const { name } of before.filter(({ name }) => !all.some((one) => one.name === name))) {
+      if (!this.#damaged.delete(name.split("/").at(-2) ?? "")) continue;
+      this.#findings.verify = undefined;
+      this.#isSurveyStale = true;
+    }
+    this.#context.onSurvey?.();
+  }
+
+  /** Lists the archive, so that the status shows the result of a job when its command returns. */
+  async #resurveyIfPossible(): Promise<void> {
+    await this.resurvey().catch((error) => this.#ignoreOperational(error));
+  }
+
+  #ignoreOperational(error: unknown): void {
+    if (!isOperationalError(error, this.#context.signal)) throw error;
+  }
+
+  /** Lists the archive if a job has met damage, or a command has asked for that (`damage_notices.ts`). */
+  async #serveRequests(): Promise<void> {
+    const { clock, folder } = this.#context;
+    const store = withCallTimeout(this.#context.store, clock);
+    const timeline = timelineOf(folder);
+    if (clock.monotonicMs() < this.#nextRequestMs) return;
+    try {
+      if (this.#window.damaged.hasSuspects) await this.#refreshSurvey();
+      if (!await isSurveyRequested(store, timeline)) return;
+      await this.resurvey({ mayBeRepaired: true });
+      await deleteSurveyRequest(store, timeline);
+      // Another command may have relied on the same request.
+      await this.resurvey();
+    } catch (error) {
+      this.#ignoreOperational(error);
+      this.#nextRequestMs = clock.monotonicMs() + requestBackoffMs;
+    }
+  }
+
+  /** True while the store refuses a backup or the log. It may be full. */
+  get #isStoreRefusing(): boolean {
+    return this.#context.shippingError?.() !== undefined ||
+      jobKinds.some((kind) => isBackup(kind) && this.#queue.stateOf(kind).failure !== undefined);
+  }
+
+  /**
+   * Runs expiry, and the verification that it relies on, outside the queue: the job at its head may be waiting for the
+   * space that they would free. That job reports the store's failures, so none is recorded here.
+   */
+  async #freeSpace(): Promise<void> {
+    try {
+      await this.#refreshSurvey();
+      const isVerifying = this.#queue.stateOf("verify").position !== undefined;
+      // A store that takes no log would not take the marker either.
+      if (!isVerifying && this.#context.shippingError?.() === undefined) {
+        await this.#execute("verify", () => {}).catch((error) => this.#ignoreOperational(error));
+      }
+      await this.#execute("expire", () => {});
+    } catch (error) {
+      this.#ignoreOperational(error);
+    }
   }
 
   async #execute(kind: JobKind, onProgress: ProgressListener): Promise<object> {
     const jobs: Record<JobKind, () => Promise<object>> = {
-      full: () => this.#takeBaseBackup(onProgress),
+      full: () => this.#takeBaseBackup("full", onProgress),
       incremental: () => this.#takeIncrementalBackup("incremental", onProgress),
       differential: () => this.#takeIncrementalBackup("differential", onProgress),
       verify: () => this.#verify(onProgress),
@@ -311,8 +387,8 @@ export class ArchiveJobs {
     }
   }
 
-  async #takeBaseBackup(onProgress: ProgressListener): Promise<BackupOutcome> {
-    const { clock, signal } = this.#context;
+  async #takeBaseBackup(kind: JobKind, onProgress: ProgressListener): Promise<BackupOutcome> {
+    const { clock } = this.#context;
     const isRepair = this.#needsRepair;
     const damagedCount = this.#damaged.size;
     const nextPauseMs = Math.min(2 * this.#repairPauseMs, repairPauseMsMax);
@@ -321,6 +397,7 @@ export class ArchiveJobs {
       bytesPerSecond: this.#policy.schedule.bytesPerSecond,
       preferredVersion: this.#uncoveredBranchVersion,
       onProgress,
+      onRetry: (reason) => this.#queue.setRetryReason(kind, reason),
     });
     this.#lastBaseBackupMs = clock.monotonicMs();
     if (isRepair) this.#lastRepair = { atMs: this.#lastBaseBackupMs, nextPauseMs };
@@ -329,10 +406,7 @@ export class ArchiveJobs {
     if (this.#damaged.size === damagedCount) this.#findings.gather = undefined;
     this.#queue.clearFailure("incremental");
     this.#queue.clearFailure("differential");
-    // The status must show the backup when the command returns.
-    await this.resurvey().catch((error) => {
-      if (!isOperationalError(error, signal)) throw error;
-    });
+    await this.#resurveyIfPossible();
     return outcome;
   }
 
@@ -359,6 +433,7 @@ export class ArchiveJobs {
     const outcome = await isolateInvariants(() =>
       takeIncrementalBackup({
         ...context,
+        store: withObserver(context.store, this.#observer),
         kind,
         job: newJobId(context.random),
         position,
@@ -371,7 +446,7 @@ export class ArchiveJobs {
     if (outcome.fallbackReason !== undefined) {
       const reason = outcome.fallbackReason;
       context.logger.log("info", "full_backup_instead", { kind, reason });
-      return { ...await this.#takeBaseBackup(onProgress), reason };
+      return { ...await this.#takeBaseBackup(kind, onProgress), reason };
     }
     const { segment: { from, to }, sizeBytes } = outcome;
     return {
@@ -401,6 +476,7 @@ export class ArchiveJobs {
     } else {
       const [problem] = problems;
       this.#damaged.add(name);
+      for (const one of problems) this.#observer.onDamage(one);
       this.#findings.verify = `${name} cannot be restored: ${problem.name}: ${problem.reason}`;
       reportEvent(eventOf("backup_failed", this.#findings.verify));
     }
@@ -420,6 +496,7 @@ export class ArchiveJobs {
     };
     const outcome = await isolateInvariants(() => expireTimelines(request));
     this.#expiredBy = schedule;
+    if (!request.isDryRun) this.#window.giveUp({ start: outcome.start ?? 0 });
     this.#findings.policy = request.isDryRun && outcome.deletedCount > 0
       ? "no backup expires, because the previous primary's recovery window is unknown: " +
         "run ankylo backup policy set --keep DURATION"
@@ -443,7 +520,12 @@ export class ArchiveJobs {
   }
 
   async #drill(onProgress: ProgressListener): Promise<DrillReport> {
-    const report = await drill(this.#context, onProgress);
+    const { store, reopen = () => Promise.resolve(store) } = this.#context;
+    const report = await drill({
+      ...this.#context,
+      reopen: async () => withObserver(await reopen(), this.#observer),
+    }, onProgress);
+    await this.#resurveyIfPossible();
     const { isPassed, keyCount, rpoMs, rtoMs, reason, warnings = [] } = report;
     const summary = [`${keyCount} keys, RPO ${rpoMs} ms, RTO ${rtoMs} ms`, ...warnings].join("; ");
     this.#context.reportEvent(

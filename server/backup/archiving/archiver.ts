@@ -41,9 +41,16 @@ import {
 } from "./archiver_election.ts";
 import { LogShipping, type ShippingConfig } from "./log_shipping.ts";
 import { withMountCheck } from "./mount_check.ts";
+import { withRecentUploads } from "./recent_uploads.ts";
 
 /** Dependencies of an {@linkcode Archiver}. */
-export type ArchiverConfig = ElectionConfig & Pick<ShippingConfig, "written" | "startupVersionMax">;
+export type ArchiverConfig =
+  & ElectionConfig
+  & Pick<ShippingConfig, "written" | "startupVersionMax">
+  & {
+    /** Called when the verdict on the recovery window may have changed. */
+    onVerdict?(): void;
+  };
 
 /**
  * How soon a node can archive: it is the archiver, could continue the timeline at once, or would first have to check
@@ -199,7 +206,7 @@ export class Archiver {
       confirmUnfenced: () =>
         unlessAborted(claim.signal, () => node.confirmUnfenced(archive.target)),
       onVerified: () => {
-        const jobContext = withLogProgress(context, shipping);
+        const jobContext = withLogProgress(context, { shipping, claim }, this.#config.onVerdict);
         work.jobs = new ArchiveJobs(jobContext, policy, node.consolidatedSizeBytesMax);
         work.jobs.start();
       },
@@ -207,6 +214,7 @@ export class Archiver {
     const work: ArchiverWork = { claim, policy, shipping, jobs: undefined };
     this.#work = work;
     this.onStateChange();
+    this.#config.onVerdict?.();
     try {
       await shipping.run();
       return claim.state;
@@ -224,9 +232,10 @@ export class Archiver {
   #contextOf({ state, signal }: ArchiveClaim): TimelineContext {
     const { node, archive: { target } } = this.#config;
     const { identity: { clusterId, partition }, clock, disk, gate } = node;
+    const store = abortableStore(node.guardUploads(target, this.#mountedStore()), signal);
     return {
       target,
-      store: abortableStore(node.guardUploads(target, this.#mountedStore()), signal),
+      ...withRecentUploads(store, clock),
       source: sourceTimeline(node.machine.state),
       folder: `${state.past}/`,
       directory: this.#directory,
@@ -308,7 +317,11 @@ function folderNameOf(target: string): string {
   return crc32(target).toString(16).padStart(8, "0");
 }
 
-function withLogProgress(context: TimelineContext, shipping: LogShipping): ArchiveContext {
+function withLogProgress(
+  context: TimelineContext,
+  { shipping, claim }: Pick<ArchiverWork, "shipping" | "claim">,
+  onSurvey?: () => void,
+): ArchiveContext {
   return {
     ...context,
     coverage: shipping.coverage,
@@ -316,6 +329,12 @@ function withLogProgress(context: TimelineContext, shipping: LogShipping): Archi
       return shipping.statistics.shippedBytes;
     },
     state: () => shipping.state,
+    shippingError() {
+      const { phase, waiting } = shipping.statistics;
+      return phase === "waiting" ? waiting : undefined;
+    },
+    commitWindow: (window) => claim.commit({ window }),
+    onSurvey,
     archived: (version) => shipping.archived(version),
   };
 }

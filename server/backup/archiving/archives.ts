@@ -33,6 +33,7 @@ import {
   newestAppliedVersion,
 } from "./archive_context.ts";
 import { flushArchive, type FlushProgress, type FlushRequest } from "./archive_flush.ts";
+import type { ArchiveNews } from "./archive_jobs.ts";
 import { ArchiveTargets } from "./archive_targets.ts";
 import {
   Archiver,
@@ -43,16 +44,21 @@ import {
 } from "./archiver.ts";
 import { archivingKind, isArchiving } from "./archiver_election.ts";
 import { ArchiverRedundancy } from "./archiver_redundancy.ts";
+import { windowVerdict } from "./recovery_window.ts";
 import { WrittenBytes } from "./written_bytes.ts";
 
 const backlogCheckMs = 5_000;
 const redundancyCheckMs = 5_000;
+const jobPollMs = 2_000;
 /** How long a job waits for the archiver, which must watch and compare the archive after a full restart. */
 const comparedMsMax = 180_000;
 const pollMs = 50;
 
 /** The methods that routes, monitoring and role changes use. */
-export type ArchiveAdmin = Omit<Archives, "start" | "stop" | "standings" | "flush">;
+export type ArchiveAdmin = Omit<
+  Archives,
+  "start" | "stop" | "standings" | "flush" | "observeVerdicts"
+>;
 
 /** The methods that only the archiver can serve throw the `ShardError` `not_archiver` on other nodes. */
 export class Archives {
@@ -63,6 +69,8 @@ export class Archives {
   readonly #backlogCheck: PeriodicTask;
   readonly #redundancy: ArchiverRedundancy;
   readonly #redundancyCheck: PeriodicTask;
+  readonly #jobPoll: PeriodicTask;
+  readonly #observers: (() => void)[] = [];
   readonly #stopping = new AbortController();
   /** The removal of archivers and directories that are no longer needed. */
   #cleanup: Promise<unknown> = Promise.resolve();
@@ -78,6 +86,7 @@ export class Archives {
     this.#shared = {
       node: config,
       targets: this.#targets,
+      onVerdict: (): void => this.#onVerdict(),
       written: new WrittenBytes({ newestVersion, totalBytes }),
       startedMicros: Math.max(clock.wallMicros(), time.wallMicros(), ...changeTimes),
       startupVersionMax: Math.max(state.windowEnd, newestVersion() + windowMicros),
@@ -90,6 +99,14 @@ export class Archives {
         for (const [{ target }, { work }] of this.#archivers) {
           if (work !== undefined) await this.#redundancy.check(target);
         }
+      },
+    });
+    this.#jobPoll = new PeriodicTask({
+      clock,
+      periodMs: jobPollMs,
+      run: (): void | "idle" => {
+        for (const { work } of this.#archivers.values()) work?.jobs?.poll();
+        if (this.#archivers.values().every(({ work }) => work === undefined)) return "idle";
       },
     });
     this.#backlogCheck = new PeriodicTask({
@@ -115,6 +132,7 @@ export class Archives {
     this.#stopping.abort();
     this.#backlogCheck.stop();
     this.#redundancyCheck.stop();
+    this.#jobPoll.stop();
     await Promise.all([...this.#archivers.values()].map((archiver) => archiver.stop()));
     await Promise.all([this.#backlogCheck.running, this.#cleanup]);
   }
@@ -142,24 +160,44 @@ export class Archives {
   /** Returns undefined unless this node is the archiver. */
   status(target: string): ArchiveStatus | undefined {
     const work = this.#archiverOf(target)?.work;
-    return work &&
-      { ...work.jobs?.statistics, ...work.shipping.statistics, state: work.shipping.state };
+    if (work === undefined) return undefined;
+    const { jobs, shipping: { statistics, state } } = work;
+    const jobStatistics = jobs?.statistics;
+    const lastDrill = jobStatistics?.lastDrill ?? state.window?.lastDrill;
+    const { spans, isCurrent = false, damaged = state.window?.damaged ?? [] } = jobs?.windowFacts ??
+      {};
+    const window = windowVerdict({
+      spans,
+      damaged,
+      lastDrill,
+      threats: this.threats(target),
+      isCurrent: isCurrent && statistics.phase === "shipping",
+      isProtected: statistics.isProtected,
+    });
+    return { ...jobStatistics, ...statistics, state, lastDrill, window };
+  }
+
+  /** Calls a function whenever the threats to a recovery window may have changed. */
+  observeVerdicts(observer: () => void): void {
+    this.#observers.push(observer);
   }
 
   /** Returns the known threats to the recovery window. Only the archiver knows any. */
   threats(target: string): readonly string[] {
     const work = this.#archiverOf(target)?.work;
     if (work === undefined) return [];
-    return [work.jobs?.threats ?? [], this.#redundancy.threatTo(target) ?? []].flat();
+    // Until it has listed the archive, it reports what the previous archiver has committed.
+    const threats = work.jobs?.threats ?? work.claim.state.window?.threats ?? [];
+    return [threats, this.#redundancy.threatTo(target) ?? []].flat();
   }
 
-  /** Brings `threats` up to date. @throws {ArchiveError} */
-  async reassess(target: string): Promise<void> {
+  /** Brings the verdict up to date. @throws {ArchiveError} */
+  async reassess(target: string, news?: ArchiveNews): Promise<void> {
     await this.#redundancy.check(target);
-    await this.#archiverOf(target)?.work?.jobs?.resurvey();
+    await this.#archiverOf(target)?.work?.jobs?.resurvey(news);
   }
 
-  /** Commits the result of an operator's verification, so that later archivers know it. Never rejects for an outage. */
+  /** Commits the damage that a verification has found beyond what is tracked by object. Never rejects for an outage. */
   async recordVerification(target: string, damage: UncoveredDamage | undefined): Promise<void> {
     const claim = this.#archiverOf(target)?.work?.claim;
     if (claim === undefined || !(damage ?? claim.state.damage)) return;
@@ -208,8 +246,12 @@ export class Archives {
     const { clock, gate } = this.#config;
     const dataVersion = Math.max(version ?? 0, await gate.version({ deadlineMs }));
     const wanted = Math.max(dataVersion, shipping.configurationVersion);
-    const message = `Timed out waiting for the archive ${target} to catch up`;
-    const failure = (): ShardError => new ShardError("deadline_exceeded", message);
+    const failure = (): ShardError => {
+      const { waiting, shippingJob } = shipping.statistics;
+      const reason = waiting ?? shippingJob?.failure;
+      const message = `Timed out waiting for the archive ${target} to catch up`;
+      return new ShardError("deadline_exceeded", reason ? `${message}: ${reason}` : message);
+    };
     const limitMs = Math.max(0, deadlineMs - clock.monotonicMs());
     await withTimeLimit(shipping.archived(wanted), { clock, limitMs, failure });
     return wanted;
@@ -311,6 +353,11 @@ export class Archives {
       this.#archivers.set(archive, archiver);
       archiver.start(this.#cleanup);
     }
+  }
+
+  #onVerdict(): void {
+    this.#jobPoll.start();
+    if (!this.#stopping.signal.aborted) { for (const observer of this.#observers) observer(); }
   }
 
   #archiverOf(target: string): Archiver | undefined {

@@ -51,6 +51,8 @@ export interface BaseBackupOptions {
   /** A version to back up instead of the current one, unless VACUUM has passed it. */
   readonly preferredVersion?: number;
   onProgress(progress: JobProgress): void;
+  /** Receives the error after which a call is repeated, and undefined once that call has succeeded. */
+  onRetry?(reason: string | undefined): void;
 }
 
 /** The tables are pinned on this node's disk, or once shards are placed, by the nodes that hold them. */
@@ -270,10 +272,13 @@ class BackupUpload {
       signal.throwIfAborted();
       this.#checkDiskSpace();
       try {
-        return await call();
+        const result = await call();
+        this.#options.onRetry?.(undefined);
+        return result;
       } catch (error) {
         if (!(error instanceof ArchiveError) || error.code !== "store_unavailable") throw error;
         logger.log("warn", "backup_waits", { reason: error.message });
+        this.#options.onRetry?.(error.message);
       }
       await pause(backoffMs, this.#context);
     }

@@ -26,6 +26,8 @@ interface JobRecord {
   notBeforeMs: number;
   /** Set from a failed run until a successful one. */
   failure?: { readonly reason: string; readonly backoffMs: number };
+  /** The error after which the current run waits to repeat a call. */
+  retryReason?: string;
   /** Set while a run is queued or in progress. */
   run?: { readonly result: Promise<object>; readonly listeners: ProgressListener[] };
 }
@@ -70,20 +72,27 @@ export class JobQueue {
     return this.#drained;
   }
 
-  get statistics(): Pick<JobStatistics, "job" | "jobs"> {
+  get statistics(): Pick<JobStatistics, "job" | "jobError" | "jobs"> {
     const job = [...this.#running.values()].at(-1);
-    return { job, jobs: byKind((kind) => this.#records[kind].counts) };
+    const jobError = jobKinds.map((kind) => this.#records[kind].retryReason).find(Boolean);
+    return { job, jobError, jobs: byKind((kind) => this.#records[kind].counts) };
   }
 
   stateOf(kind: JobKind): JobState {
     const job = this.#running.get(kind);
     const position = job && `${job.startedAtMs} ${job.doneBytes}`;
-    return { failure: this.#records[kind].failure?.reason, position };
+    const { retryReason, failure } = this.#records[kind];
+    return { failure: retryReason ?? failure?.reason, position };
   }
 
   /** Returns the time until the scheduler may run a job. It is 0 or less if it may now. */
   waitMs(kind: JobKind): number {
     return this.#records[kind].notBeforeMs - this.#context.clock.monotonicMs();
+  }
+
+  /** Notes why a running job repeats a call, or that it no longer does. Meanwhile it counts as failing. */
+  setRetryReason(kind: JobKind, reason: string | undefined): void {
+    this.#records[kind].retryReason = reason;
   }
 
   clearFailure(kind: JobKind): void {
@@ -136,6 +145,7 @@ export class JobQueue {
     } finally {
       this.#running.delete(kind);
       record.run = undefined;
+      record.retryReason = undefined;
     }
   }
 

@@ -5,13 +5,17 @@
  */
 import {
   ifReadable,
+  lastDiscardIn,
+  listArchive,
   longTermNameOf,
   type ObjectStore,
+  readDamageNotices,
   readInventory,
+  timelineOf,
 } from "../../../storage/mod.ts";
 import { readArchivedPolicy } from "../policy/archived_policy.ts";
 import { defaultPolicy } from "../policy/backup_policy.ts";
-import { windowThreats } from "./window_threats.ts";
+import { findLostLog, windowThreats } from "./window_threats.ts";
 
 /** Options of {@linkcode readThreats}. */
 export interface ThreatOptions {
@@ -30,12 +34,26 @@ export async function readThreats(
     defaultPolicy;
   const full = (afterMs: number): number | undefined =>
     cron === "never" ? undefined : nextTime(cron, afterMs);
-  const inventory = await ifReadable(readInventory(store, { prefix: past && `${past}/` })) ?? [];
+  const prefix = past && `${past}/`;
+  const listing = await listArchive(store, prefix);
+  const damagedObjects = await readDamageNotices(store);
+  const inventory = await ifReadable(readInventory(store, { prefix, listing, damagedObjects })) ??
+    [];
+  const timeline = inventory.at(-1);
+  const lostLog = timeline ? findLostLog(timeline, lastDiscardIn(listing.names)) : [];
+  const end = timeline?.restorableSpans.at(-1)?.to;
+  if (timeline && end !== undefined && end < timeline.logEnd) {
+    lostLog.push({ from: end, to: timeline.logEnd });
+  }
+  const timelines = timeline?.history.map(({ folder }) => timelineOf(folder)) ?? [];
+  const isEmpty = timeline !== undefined && end === undefined;
   return windowThreats({
     schedule: { keepMs, keepFullCount, full, bytesPerSecond: 0 },
     nowMs,
-    timeline: inventory.at(-1),
+    timeline,
+    lostLog,
+    damaged: damagedObjects.filter(({ name }) => timelines.includes(timelineOf(name))),
     hasKeptBackups: inventory.some(({ folder }) => longTermNameOf(folder) !== undefined),
     lifecycleRule: store.lifecycleRule,
-  });
+  }).concat(isEmpty ? "nothing can be restored, because there is no usable full backup" : []);
 }

@@ -7,6 +7,7 @@ import {
   covers,
   type LifecycleRule,
   type ListedBackup,
+  type ObjectDamage,
   type Span,
   type TimelineInventory,
 } from "../../../storage/mod.ts";
@@ -22,7 +23,8 @@ export interface WindowFacts {
   readonly hasKeptBackups?: boolean;
   readonly lifecycleRule?: LifecycleRule;
   readonly damage?: UncoveredDamage | null;
-  /** The results of {@linkcode findLostLog} that a stale listing cannot explain. */
+  readonly damaged?: readonly ObjectDamage[];
+  /** The times that should be restorable but are not, as far as a stale listing cannot explain that. */
   readonly lostLog?: readonly Span[];
 }
 
@@ -32,7 +34,11 @@ const sampledIntervalCount = 8;
 
 /** Returns a sentence for each threat. */
 export function windowThreats(facts: WindowFacts): string[] {
-  return [lifecycleThreat(facts), unreadableThreat(facts), lostLogThreat(facts)]
+  return [
+    lifecycleThreat(facts),
+    damageThreat(facts) ?? unreadableThreat(facts),
+    lostLogThreat(facts),
+  ]
     .filter((threat) => threat !== undefined);
 }
 
@@ -49,7 +55,7 @@ export function windowBase(facts: WindowFacts): ListedBackup | undefined {
  * @param uploadedFrom The version since which all of the log was uploaded.
  */
 export function findLostLog(
-  { restorableSpans, backups, logEnd }: TimelineInventory,
+  { restorableSpans, backups, logEnd, history }: TimelineInventory,
   uploadedFrom: number,
 ): Span[] {
   return restorableSpans.slice(1).flatMap(({ from: to }, index) => {
@@ -59,7 +65,9 @@ export function findLostLog(
       !backups.some(({ kind, isVerified, segment }) =>
         kind === "full" && isVerified && segment.to === to
       );
-    return before.to >= uploadedFrom && to <= logEnd && !mayHaveExpired
+    // A standby may have followed another archive, which the old primary had written further.
+    const isAtBranch = history.some(({ through }) => before.to < through && through <= to);
+    return before.to >= uploadedFrom && to <= logEnd && !mayHaveExpired && !isAtBranch
       ? { from: before.to, to }
       : [];
   });
@@ -68,10 +76,19 @@ export function findLostLog(
 function lostLogThreat(facts: WindowFacts): string | undefined {
   const gap = facts.lostLog?.findLast(({ to }) => to > windowStart(facts));
   return gap && `the times from ${timeOf(gap.from)} to ${timeOf(gap.to)} cannot be restored, ` +
-      "because log segments are missing from the archive: put them back";
+      "because backups or log segments are missing from the archive, or corrupt: put them back, " +
+      "or give up those times with `ankylo backup expire --keep`";
 }
 
-function windowStart({ nowMs, schedule }: WindowFacts): number {
+function damageThreat({ damaged = [] }: WindowFacts): string | undefined {
+  if (damaged.length === 0) return undefined;
+  const what = damaged.length === 1 ? "an object is" : `at least ${damaged.length} objects are`;
+  return `a part of the recovery window is unreadable, because ${what} corrupt or missing: ` +
+    damaged[0].reason;
+}
+
+/** Returns the version at which the policy's window begins. */
+export function windowStart({ nowMs, schedule }: WindowFacts): number {
   return (nowMs - (schedule.keepMs ?? Infinity)) * 1_000;
 }
 

@@ -10,7 +10,7 @@ import { momentHint, parseMoment } from "../../wire/times.ts";
 import type { ObjectStore } from "../../node/mod.ts";
 import { noKeyId } from "../../../storage/env/mod.ts";
 import type { OpenedStore, StoreAccess } from "../../archive/open_store.ts";
-import { usageError } from "../support/cli_error.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { localVersion } from "../support/moment_argument.ts";
 import { withQuery } from "../support/key_argument.ts";
@@ -122,7 +122,33 @@ export async function openArchive(
   ) {
     throw usageError("--from and --target refer to different archives");
   }
+  // A past state of the bucket says nothing about the present one.
+  if (atMicros === undefined) {
+    const { reportFindings } = await import("./archive_findings.ts");
+    reportFindings(
+      io,
+      opened.store,
+      archive && ((isDamage) => tellServer(io, { ...options, target: archive.target }, isDamage)),
+    );
+  }
   return { ...opened, own: archive?.past };
+}
+
+/** Has the archiver look for itself, for a command that may not write to the archive. Returns false if that fails. */
+async function tellServer(io: CliIo, options: TargetOptions, isDamage: boolean): Promise<boolean> {
+  const client = clientOf(io, options);
+  try {
+    if (!isDamage) await client.json(archivePath("/v1/admin/backups", options));
+    else {
+      const path = archivePath("/v1/admin/backups", options, { type: "verify" });
+      const { id } = await client.json(path, { method: "POST" });
+      io.writeError(`the archive is damaged, so the cluster verifies it now, as the job ${id}\n`);
+    }
+    return true;
+  } catch (error) {
+    if (error instanceof CliError) return false;
+    throw error;
+  }
 }
 
 /** Returns the advice for a bucket in which no backup was found, or "". */

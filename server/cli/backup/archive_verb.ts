@@ -79,7 +79,11 @@ async function runStatus(io: CliIo, options: TargetOptions): Promise<void> {
   for (const archive of archives) {
     await printPairs(io, pairsOf(archive, Date.now()));
     // As long as the error of a store: no cell of a table.
-    if (archive.waiting !== null) await io.write(`waiting: ${archive.waiting}\n`);
+    const waiting = archive.waiting ?? archive.job?.waiting;
+    if (waiting !== undefined) await io.write(`waiting: ${waiting}\n`);
+    for (const threat of archive.window?.threats ?? []) {
+      await io.write(`threat: ${visible(threat)}\n`);
+    }
   }
 }
 
@@ -93,6 +97,14 @@ export function pairsOf(archive: Archive, nowMs: number): [string, string][] {
     ["archive", archive.target],
     ["data at risk (RPO)", loss],
   ];
+  if (archive.window !== undefined) {
+    const { state, spans } = archive.window;
+    const gaps = spans.length > 1
+      ? `, with ${spans.length - 1} gap${spans.length > 2 ? "s" : ""}`
+      : "";
+    const since = state === "restorable" ? ` from ${shown(spans[0].from)}${gaps}` : "";
+    pairs.push(["recovery window", state + since]);
+  }
   if (job !== null) {
     const share = job.totalBytes === 0
       ? ""

@@ -8,6 +8,8 @@ import { archivePath, type TargetOptions, withTarget } from "./archive_options.t
 import type { CliIo } from "../cli_io.ts";
 import { momentText } from "../support/moment_text.ts";
 import { printJson, printTable } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
+import { showProblems } from "../support/stall_reasons.ts";
 import { clientOf, withExamples } from "../support/verb_options.ts";
 import type { RestorePoints } from "../support/responses.ts";
 
@@ -27,7 +29,11 @@ export function defineRestorePoint(command: Command, io: CliIo): void {
   withExamples(withTarget(create), ["restore-point create before-upgrade"]);
   create.action(async (name: string, options: TargetOptions) => {
     const path = archivePath(route, options, { name });
-    const made = await clientOf(io, options).json(path, { method: "POST", headers: patience });
+    const client = clientOf(io, options);
+    using progress = new Progress(io, { unit: "bytes", isDeferred: true });
+    using _reasons = showProblems(progress, client, ({ code }) => code === "archive_late");
+    const made = await client.json(path, { method: "POST", headers: patience });
+    progress.stop();
     if (options.output === "json") return await printJson(io, made);
     await io.write(`${name} is ${momentText(String(made.time))}\n`);
   });

@@ -12,6 +12,7 @@ import type { CliIo } from "../cli_io.ts";
 import { poll } from "../support/job_follower.ts";
 import { printJson, sizeText } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
+import { delaysShards, showProblems } from "../support/stall_reasons.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { hashesText } from "./shards_verb.ts";
 import type { ClusterEvent, Events, ShardRow, Shards } from "../support/responses.ts";
@@ -120,6 +121,7 @@ async function follow(
 ): Promise<readonly ShardRow[]> {
   const { verb, ranges } = job;
   using progress = new Progress(io, { unit: "bytes", total: 0 });
+  using _reasons = showProblems(progress, client, delaysShards);
   for (let { after } = job;; await new Promise((resolve) => setTimeout(resolve, lookMs))) {
     const shards = await pollShards(io, client);
     const made = shards.filter(({ start, end }) =>

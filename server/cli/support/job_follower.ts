@@ -67,7 +67,12 @@ export async function runJob<Result = Record<string, unknown>>(
   while (job.state === "running") {
     await clock.sleep(pollMs);
     const source: PathFor<"GET"> = `/v1/admin/jobs/${segment(String(job.id))}`;
-    job = await poll(() => client.json(source, { headers }), { source, clock });
+    job = await poll(() => client.json(source, { headers }), {
+      source,
+      clock,
+      onError: (reason) => progress.setWaiting(reason),
+    });
+    progress.setWaiting(typeof job.waiting === "string" ? job.waiting : undefined);
     const { doneBytes = 0, totalBytes = 0 } = (job.progress ?? {}) as JobProgress;
     if (doneBytes > 0 || totalBytes > 0) progress.update(doneBytes, totalBytes);
   }
@@ -82,7 +87,11 @@ export async function runJob<Result = Record<string, unknown>>(
  */
 export async function poll<State>(
   read: () => Promise<State>,
-  { source, clock = new SystemClock() }: { readonly source: string; readonly clock?: PollClock },
+  { source, clock = new SystemClock(), onError }: {
+    readonly source: string;
+    readonly clock?: PollClock;
+    onError?(reason: string): void;
+  },
 ): Promise<State> {
   const deadlineMs = clock.monotonicMs() + unavailableMsMax;
   for (let failureCount = 1;; failureCount++) {
@@ -98,6 +107,8 @@ export async function poll<State>(
           cause,
         });
       }
+      // A single failure is usually an election.
+      if (failureCount > 1) onError?.(message);
       await clock.sleep(backoffMs(failureCount));
     }
   }

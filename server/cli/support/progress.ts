@@ -6,7 +6,7 @@
 import cliProgress from "cli-progress";
 import { ignoring } from "../../../storage/env/definitions.ts";
 import type { CliIo } from "../cli_io.ts";
-import { ageText, grouped, sizeText } from "./output.ts";
+import { ageText, grouped, sizeText, visible } from "./output.ts";
 
 /** The used part of cli-progress, which has no types. */
 interface Bar {
@@ -27,6 +27,8 @@ export interface ProgressOptions {
 }
 
 const checkMs = 1_000;
+/** The least time between two reasons for waiting, which may differ only in a name or a count. */
+const reasonMsMin = 5_000;
 
 /** The progress of one phase of a command. Until something is counted, it shows the elapsed time. */
 export class Progress {
@@ -39,6 +41,8 @@ export class Progress {
   #value = 0;
   #total: number;
   #isStopped = false;
+  #reason: string | undefined;
+  #toldAtMs = -Infinity;
 
   constructor(io: CliIo, { unit, total = 0, isDeferred = false }: ProgressOptions) {
     this.#io = io;
@@ -57,6 +61,17 @@ export class Progress {
     this.#bar?.update(this.#value);
     // A busy command may give the timer no turn.
     this.#showIfDue();
+  }
+
+  /** Sets why the work waits; undefined once it goes on. A new reason is printed, and each line of progress repeats it. */
+  setWaiting(reason: string | undefined): void {
+    const isNew = reason !== undefined && reason !== this.#reason;
+    if (this.#isStopped || (isNew && performance.now() - this.#toldAtMs < reasonMsMin)) return;
+    this.#reason = reason;
+    if (!isNew) return;
+    this.#toldAtMs = performance.now();
+    const start = this.#bar === undefined ? "" : "\n";
+    ignoring(Error, () => this.#io.writeError(`${start}waiting: ${visible(reason)}\n`));
   }
 
   /** Adds to the progress. */
@@ -81,7 +96,8 @@ export class Progress {
     this.#shownAtMs = performance.now();
     if (isErrorTerminal) return this.#startBar();
     // A closed or full log must not end the work.
-    ignoring(Error, () => this.#io.writeError(`progress: ${this.#text()}\n`));
+    const why = this.#reason === undefined ? "" : `; waiting: ${visible(this.#reason)}`;
+    ignoring(Error, () => this.#io.writeError(`progress: ${this.#text()}${why}\n`));
   }
 
   #startBar(): void {

@@ -120,15 +120,18 @@ const backupTitles = {
 
 /** A job as `{ title, part, detail }`. `part` is from 0 to 1, or null where it is not known. */
 export function tellJob(
-  { kind, parameters, state, startedAt, finishedAt, progress, reason },
+  { kind, parameters, state, startedAt, finishedAt, progress, reason, waiting },
   now = Date.now(),
 ) {
   const title = jobTitles[kind] ?? backupTitles[parameters.type] ?? titleOf(kind);
-  if (state === "done") return { title, part: 1, detail: `done ${ago(finishedAt, now)}` };
-  if (state === "failed") {
+  if (state === "done" && !reason) {
+    return { title, part: 1, detail: `done ${ago(finishedAt, now)}` };
+  }
+  if (state !== "running") {
     return { title, part: null, detail: `failed ${ago(finishedAt, now)}: ${reason}` };
   }
   const spentMs = Math.max(0, now - Date.parse(startedAt));
+  if (waiting) return { title, part: null, detail: `waiting: ${waiting}` };
   if (!(progress?.doneBytes > 0 && progress.totalBytes > 0)) {
     return { title, part: null, detail: `running for ${duration(spentMs)}` };
   }

@@ -20,7 +20,7 @@ function Job({ job }) {
   return htm`<div class="job">
     <span><b>${title}</b> <span class="soft small">${job.id}</span></span>
     <${Bar} parts=${[{ name: "live", size: part ?? 0 }]} whole=${1} label=${detail} />
-    <span class=${job.state === "failed" ? "critical" : "soft"}>${detail}</span>
+    <span class=${job.reason ? "critical" : "soft"}>${detail}</span>
   </div>`;
 }
 

@@ -5,7 +5,7 @@
  */
 import type { ArchiveState, ArchiveStatus } from "../../node/mod.ts";
 import type { AppContext } from "../../http/context.ts";
-import { RequestError } from "../../wire/errors.ts";
+import { RequestError, withTimes } from "../../wire/errors.ts";
 import { archiverOf, type Archivers } from "../../forwarding/archivers.ts";
 import { route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
@@ -17,6 +17,18 @@ import { archiveTarget } from "./backups.ts";
 import { shellWord } from "../keys/query_plans.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 import { electionWaitMs } from "../../node/defaults.ts";
+
+const windowSchema = objectSchema("RecoveryWindow", {
+  state: described(
+    { type: "string", enum: ["restorable", "threatened", "none", "unknown"] },
+    "Restorable: any time in the spans can be restored, unless there is damage that nothing has read yet",
+  ),
+  spans: described(
+    listSchema(objectSchema("Span", { from: time, to: time })),
+    "Times that are not known to be lost, oldest first",
+  ),
+  threats: listSchema({ type: "string" }),
+});
 
 const archiveSchema = objectSchema("Archive", {
   target: described("string", "URL of the archive, without secrets"),
@@ -30,11 +42,13 @@ const archiveSchema = objectSchema("Archive", {
   archivedTo: described(time, "All writes up to this time are archived, except for gaps"),
   backlogBytes: described("number|null", "Bytes of log not yet archived"),
   gaps: listSchema(objectSchema("ArchiveGap", { from: time, to: time, reason: "string" })),
+  "window?": windowSchema,
   job: nullable(objectSchema("ArchiveJob", {
     type: "string",
     doneBytes: "number",
     totalBytes: "number",
     startedAt: "string",
+    "waiting?": described("string", "The error after which it waits to try again"),
   })),
   lastFull: described("string|null", "Time of the last full backup"),
   lastBackup: described("string|null", "Time of the last backup of any kind"),
@@ -155,7 +169,7 @@ function archiveObject(
   // To the microsecond: a time just before the first backup cannot be restored.
   const exactTimeOf = (atMs: number | undefined) =>
     atMs === undefined ? null : timeText(Math.round(atMs * 1_000));
-  const { job, lastDrill, gaps = [] } = status ?? {};
+  const { job, jobError, lastDrill, window, gaps = [] } = status ?? {};
   return {
     target,
     url: context.node.archives.targets().findLast((one) => one.target === target)?.url ?? null,
@@ -168,11 +182,18 @@ function archiveObject(
     archivedTo: timeText(position),
     backlogBytes: status?.backlogBytes ?? null,
     gaps: gaps.map(({ from, to, reason }) => ({ from: timeText(from), to: timeText(to), reason })),
+    window: {
+      state: window?.state ?? "unknown",
+      spans: window?.spans.map(({ from, to }) => ({ from: timeText(from), to: timeText(to) })) ??
+        [],
+      threats: (window?.threats ?? state.window?.threats ?? []).map((threat) => withTimes(threat)),
+    },
     job: job === undefined ? null : {
       type: job.kind,
       doneBytes: job.doneBytes,
       totalBytes: job.totalBytes,
       startedAt: timeOf(job.startedAtMs),
+      ...jobError && { waiting: jobError },
     },
     lastFull: exactTimeOf(status?.lastFullAtMs),
     lastBackup: exactTimeOf(status?.lastBackupAtMs),

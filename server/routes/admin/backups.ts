@@ -4,9 +4,12 @@
  * @module
  */
 import {
+  type ArchiveNews,
+  type ArchiveObserver,
   type ArchiveState,
   deleteRestorePoint,
   ignoreArchiveError,
+  type ObjectDamage,
   type ObjectStore,
   putRestorePoint,
 } from "../../node/mod.ts";
@@ -72,10 +75,17 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
         archivers.answer(exchange, given.target, async (archive) => {
           const store = storeOf(exchange.context, archive);
           const { target, past } = archive;
-          const url = exchange.context.node.archives.targets().findLast((one) =>
-            one.target === target
-          )?.url;
-          return exchange.answerObject(await readBackups({ target, url, past, store }));
+          const { archives } = exchange.context.node;
+          const url = archives.targets().findLast((one) => one.target === target)?.url;
+          // The status must agree with this listing.
+          await archives.reassess(target).catch(ignoreArchiveError);
+          const { damaged } = archives.status(target)?.window ?? {};
+          const { found, observer } = damageCollector();
+          const view = await readBackups({ target, url, past, store }, { damaged, observer });
+          if (found.length > 0) {
+            await archives.reassess(target, { damaged: found }).catch(ignoreArchiveError);
+          }
+          return exchange.answerObject(view);
         }),
     }),
     route({
@@ -107,11 +117,20 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
           const { archives } = node;
           checkTaskParameters(type, given);
           const parameters = { type, target: archive.target };
+          const waiting = (): string | undefined => {
+            const { jobError, waiting, shippingJob } = archives.status(archive.target) ?? {};
+            return jobError ?? waiting ?? shippingJob?.failure;
+          };
           const making = makings.find((known) => known === type);
           if (making !== undefined) {
             return jobs.start(exchange, {
               kind: "backup",
               parameters,
+              waiting,
+              failureOf: (report) =>
+                "isPassed" in report && !report.isPassed
+                  ? String(Object(report).reason)
+                  : undefined,
               run: async (onProgress) =>
                 withTimes(await archives.run(archive.target, making, onProgress)),
             });
@@ -122,7 +141,12 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
             kind: "backup",
             // A dry run is not the running job that deletes, nor one name that which keeps another.
             parameters: { ...parameters, ...given },
+            // The other tasks do not wait for the log or for backups.
+            waiting: task === "check" ? waiting : undefined,
+            failureOf: task === "verify" ? verificationFailure : undefined,
             async run(onProgress) {
+              const { found: damaged, observer } = damageCollector();
+              let deletion: ArchiveNews["deletion"];
               const { past } = archive;
               const scratch = () => node.scratch();
               const tools: TaskTools = {
@@ -133,20 +157,26 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
                 terms: task === "expire" ? await keepTermsOf(exchange, archive) : undefined,
                 onProgress,
                 scratch,
+                observer,
+                onDeleted: (deleted) => deletion = deleted,
                 recordLoss: (reason) => archives.recordDeletion(`${archive.target}: ${reason}`),
                 onVerified: (damage) => archives.recordVerification(archive.target, damage),
               };
               // A task uses only the archive and scratch files.
               const result = await isolateInvariants(() => runArchiveTask(task, tools, given))
                 // The hourly survey reports an archive that cannot be listed.
-                .finally(() => archives.reassess(archive.target).catch(ignoreArchiveError));
+                .finally(() =>
+                  archives.reassess(archive.target, { damaged, deletion, mayBeRepaired: true })
+                    .catch(ignoreArchiveError)
+                );
               if (task !== "check") return result;
               const startedAtMs = clock.monotonicMs();
               const deadlineMs = startedAtMs + archivedMsMax;
               const version = exchange.context.database.versionNow;
               await archives.archived(archive.target, { version, deadlineMs });
               const archivedMs = clock.monotonicMs() - startedAtMs;
-              return { ...result, archivedMs, threats: archives.threats(archive.target) };
+              const threats = archives.status(archive.target)?.window?.threats ?? [];
+              return { ...result, archivedMs, threats };
             },
           });
         }),
@@ -226,6 +256,19 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
         }),
     }),
   ]);
+}
+
+/** Returns an observer that lists the damage. A gap needs no report, because a survey follows anyway. */
+function damageCollector(): { readonly found: ObjectDamage[]; readonly observer: ArchiveObserver } {
+  const found: ObjectDamage[] = [];
+  return { found, observer: { onDamage: (one) => void found.push(one), onChange() {} } };
+}
+
+function verificationFailure(result: object): string | undefined {
+  const { problems, gaps, lastGood } = Object(result);
+  if (problems.length > 0) return problems[0].reason;
+  if (gaps.length > 0) return "the log has a gap";
+  return lastGood === null ? "nothing can be restored" : undefined;
 }
 
 /** Returns the limits that the backup policy sets for a manual expiry. */

@@ -13,8 +13,9 @@
  *
  * @module
  */
+import type { JobName } from "../../node/mod.ts";
 import type { AppContext } from "../../http/context.ts";
-import { RequestError } from "../../wire/errors.ts";
+import { RequestError, withTimes } from "../../wire/errors.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
 import type { Proxy } from "../../forwarding/proxy.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
@@ -46,12 +47,25 @@ export interface Work {
   readonly kind: JobKind;
   /** Shown with the job. */
   readonly parameters: object;
+  /** Returns why the work waits. By default, that is the last error of the background jobs that it depends on. */
+  waiting?(): string | undefined;
+  /** Returns the failure that a result reports, if the work is a test. */
+  failureOf?(result: object): string | undefined;
   /** Resolves with the result. */
   run(onProgress: (progress: Progress) => void): Promise<object>;
 }
 
 /** A job as clients see it. */
 export type Job = TypeOf<typeof jobSchema>;
+
+/** The background jobs whose failures make a kind of work wait. */
+const dependencies: Readonly<Partial<Record<JobKind, readonly JobName[]>>> = {
+  vacuum: ["vacuum", "retention", "flush", "compaction"],
+  restore: ["standby_replay", "log_apply", "flush"],
+  promotion: ["standby_replay", "fencing", "log_apply", "flush"],
+  index: ["index_build", "log_apply", "flush"],
+  analyze: ["statistics"],
+};
 
 const jobCountMax = 100;
 /** Time for the lists of other nodes. */
@@ -74,7 +88,11 @@ export const jobSchema = objectSchema("Job", {
   finishedAt: "string|null",
   progress: nullable(progressSchema),
   result: described("object|null", "Null until the job is done, and in a list"),
-  reason: described("string|null", "Reason why the job failed"),
+  reason: described(
+    "string|null",
+    "Why the job failed, or the failure that a finished verification or drill has found",
+  ),
+  "waiting?": described("string", "Why a running job waits, usually its last error"),
 });
 
 /** The response of a route that starts a job. */
@@ -84,6 +102,8 @@ export const jobResponse = { forms: ["json"], status: 202, answer: jobSchema } a
 export class Jobs {
   readonly #context: AppContext;
   readonly #jobs = new Map<string, Job>();
+  /** The work of the running jobs, by ID. */
+  readonly #running = new Map<string, Work>();
   readonly #lists: NodeQuestion<null, readonly Job[]>;
   /** Starts at the time in seconds: a node does not start a job every second. */
   #nextNumber: number;
@@ -94,7 +114,11 @@ export class Jobs {
     this.#lists = new NodeQuestion(context, {
       kind: "jobs",
       // A result may be large, and a page asks every second.
-      answer: () => [...this.#jobs.values()].reverse().map((job) => ({ ...job, result: null })),
+      answer: () =>
+        [...this.#jobs.values()].reverse().map((job) => ({
+          ...this.#withWaiting(job),
+          result: null,
+        })),
     });
   }
 
@@ -111,7 +135,8 @@ export class Jobs {
 
   /** Returns a job; `undefined` if this node does not know it. */
   get(id: string): Job | undefined {
-    return this.#jobs.get(id);
+    const job = this.#jobs.get(id);
+    return job && this.#withWaiting(job);
   }
 
   /** Answers with the running job of the same work. Starts one if there is none. */
@@ -128,7 +153,16 @@ export class Jobs {
     return response;
   }
 
-  #start({ kind, parameters, run }: Work): Job {
+  #withWaiting(job: Job): Job {
+    const work = this.#running.get(job.id);
+    if (work === undefined || job.state !== "running") return job;
+    const waiting = work.waiting?.() ??
+      this.#context.node.jobs?.lastErrorOf(dependencies[work.kind] ?? []);
+    return waiting === undefined ? job : { ...job, waiting: withTimes(waiting) };
+  }
+
+  #start(work: Work): Job {
+    const { kind, parameters, run, failureOf } = work;
     const { config, logger } = this.#context;
     const id = `${config.nodeName}-${this.#nextNumber++}`;
     const job: Job = {
@@ -143,15 +177,19 @@ export class Jobs {
       reason: null,
     };
     this.#remember(job);
+    this.#running.set(id, work);
     run(({ doneBytes, totalBytes }) => this.#update(id, { progress: { doneBytes, totalBytes } }))
       .then(
-        (result) => this.#update(id, { state: "done", result, finishedAt: this.#now() }),
+        (result) => {
+          const reason = failureOf?.(result) ?? null;
+          this.#update(id, { state: "done", result, reason, finishedAt: this.#now() });
+        },
         (error: unknown) => {
           const reason = error instanceof Error ? error.message : String(error);
           logger.log("error", "job_failed", { job: id, kind, reason });
           this.#update(id, { state: "failed", reason, finishedAt: this.#now() });
         },
-      );
+      ).finally(() => this.#running.delete(id));
     return job;
   }
 

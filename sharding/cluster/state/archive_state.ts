@@ -9,7 +9,7 @@
  * @module
  */
 import type { NodeId } from "../../../consensus/mod.ts";
-import type { TimelineParent } from "../../../storage/mod.ts";
+import type { ObjectDamage, Span, TimelineParent } from "../../../storage/mod.ts";
 
 /** An archive of the log. Plain data, stored and sent as JSON. */
 export interface ArchiveState {
@@ -39,8 +39,27 @@ export interface ArchiveState {
   readonly otherCluster?: { readonly clusterId: string; readonly timeline: string };
   /** The end of the last backlog that was discarded. Known since release 0.6.0, like the next field. */
   readonly discardedThrough?: number;
-  /** The newest damage that the last verification of the whole timeline has found. */
+  /** The newest damage that the last verification has found, if `window` cannot list all of it. */
   readonly damage?: UncoveredDamage | null;
+  /** Known since release 0.7.0. An archiver of an earlier release leaves it unchanged. */
+  readonly window?: WindowRecord;
+}
+
+/** What the last survey of an archive has found about its recovery window. */
+export interface WindowRecord {
+  /** The timeline that was surveyed. */
+  readonly past: string;
+  /** The versions that have been restorable, and that no expiry has given up. */
+  readonly expected: readonly Span[];
+  readonly damaged: readonly ObjectDamage[];
+  readonly threats: readonly string[];
+  readonly lastDrill?: {
+    readonly atMs: number;
+    readonly isPassed: boolean;
+    readonly rpoMs: number;
+    readonly rtoMs: number;
+    readonly reason?: string;
+  };
 }
 
 /** A corrupt object that a verification has found, and the version that cannot be restored without it. */

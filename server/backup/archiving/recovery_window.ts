@@ -1,0 +1,296 @@
+/**
+ * The archiver's verdict on the recovery window. The status, the metrics, the commands and the dashboard only show it.
+ *
+ * It follows from a _survey_: a listing of the timeline and its ancestors, without the objects that are known to be
+ * damaged. A time that was restorable once must stay so until an expiry gives it up. What a survey finds is committed
+ * to the archive's replicated state, so the next archiver reports it before it has read anything.
+ *
+ * @module
+ */
+import { ignore } from "../../../storage/env/mod.ts";
+import {
+  type ArchiveListing,
+  type DeletionNotice,
+  discardMarkerName,
+  ignoreArchiveError,
+  lastDiscardIn,
+  listArchive,
+  type ListedBackup,
+  type ManifestCache,
+  readInventory,
+  segmentName,
+  segmentsIn,
+  type Span,
+  takeDeletionNotices,
+  type TimelineInventory,
+  timelineOf,
+  uncoveredParts,
+  unionOf,
+} from "../../../storage/mod.ts";
+import {
+  type ArchiveState,
+  ShardError,
+  timelinesOf,
+  type WindowRecord,
+} from "../../../sharding/backup/mod.ts";
+import { eventOf, timeOf } from "../archive_event.ts";
+import type { DrillReport, WindowVerdict } from "./archive_admin.ts";
+import type { ArchiveContext } from "./archive_context.ts";
+import { staleListingMsMax } from "./coverage.ts";
+import { DamagedObjects } from "./damaged_objects.ts";
+import { lastDrill } from "./drill.ts";
+import type { BackupSchedule } from "./schedule.ts";
+import {
+  findLostLog,
+  windowBase,
+  type WindowFacts,
+  windowStart,
+  windowThreats,
+} from "./window_threats.ts";
+
+/** The result of listing the archive. */
+export interface Survey {
+  readonly atMs: number;
+  /** The timeline's own backups, oldest first. */
+  readonly backups: readonly ListedBackup[];
+  readonly lastDrill: DrillReport | undefined;
+  readonly timeline: TimelineInventory | undefined;
+  readonly hasKeptBackups: boolean;
+  readonly lostLog: readonly Span[];
+  /** False while the next survey may soon differ: an object is damaged or missing, or the result is uncommitted. */
+  readonly isSettled: boolean;
+}
+
+/** The number of spans whose loss is noticed. Each gap adds one. */
+const expectedCountMax = 64;
+
+/** The recovery window of one timeline. Surveys must not overlap. */
+export class RecoveryWindow {
+  readonly damaged: DamagedObjects;
+  readonly #context: ArchiveContext;
+  readonly #policy: { readonly schedule: BackupSchedule };
+  readonly #manifests: ManifestCache = new Map();
+  /** Listings may omit the last uploads of the previous archiver, which end at about this version. */
+  readonly #start: { readonly position: number; readonly atMs: number };
+  #expected: readonly Span[];
+  #survey: Survey | undefined;
+
+  /** @param context Its store must have no observer. */
+  constructor(context: ArchiveContext, policy: { readonly schedule: BackupSchedule }) {
+    const { window, past, position } = context.state();
+    this.#context = context;
+    this.#policy = policy;
+    this.damaged = new DamagedObjects(context);
+    this.#start = { position, atMs: context.clock.monotonicMs() };
+    this.#expected = window?.past === past ? window?.expected ?? [] : [];
+  }
+
+  /** Undefined until the archive has been listed. */
+  get lastSurvey(): Survey | undefined {
+    return this.#survey;
+  }
+
+  /** The known threats; undefined until the archive has been listed. */
+  get threats(): readonly string[] | undefined {
+    return this.#survey && windowThreats(this.#facts);
+  }
+
+  /** The restorable versions, including the log that was uploaded since the last survey. */
+  get spans(): readonly Span[] {
+    const { timeline, lostLog = [] } = this.#survey ?? {};
+    const spans = timeline?.restorableSpans ?? [];
+    const end = spans.at(-1)?.to ?? 0;
+    const isCut = !this.#context.coverage.isProtected || lostLog.some(({ from }) => from >= end);
+    return isCut ? spans : this.#extended(spans, this.#context.state().position);
+  }
+
+  /** Stops expecting the versions that an expiry or an operator has deleted on purpose. */
+  giveUp({ timeline, start }: Omit<DeletionNotice, "reason">): void {
+    const folders = this.#survey?.timeline?.history.map(({ folder }) => folder);
+    if (timeline !== undefined && folders?.includes(`${timeline}/`) === false) return;
+    const since = start ?? Infinity;
+    this.#expected = this.#expected.filter(({ to }) => to >= since)
+      .map(({ from, to }) => ({ from: Math.max(from, since), to }));
+  }
+
+  /** Lists the archive, and commits the findings. @param corrupt The names of corrupt backups. @throws {ArchiveError} */
+  async survey(corrupt: ReadonlySet<string>): Promise<void> {
+    const context = this.#context;
+    const { folder, coverage, reportEvent, clock, consistentStore: store = context.store } =
+      context;
+    const atMs = this.#nowMs;
+    const { position } = context.state();
+    const exactFrom = context.consistentStore === undefined
+      ? Infinity
+      : clock.monotonicMs() - this.#start.atMs >= staleListingMsMax
+      ? 0
+      : this.#start.position;
+    // Cold storage and retired keys affect the oldest objects first, so that manifest is read again.
+    const oldest = windowBase(this.#facts) ?? this.#survey?.backups.find(({ flaw }) => !flaw);
+    if (oldest !== undefined) this.#manifests.delete(segmentName(oldest.segment));
+    const listing = await listArchive(store, folder);
+    const inventory = await this.#readInventory(listing, corrupt);
+    const timeline = inventory.find((one) => one.folder === folder);
+    const drilled = await this.#lastDrill(store, timeline);
+    // A notice is written before its deletion, so it is read after the listing.
+    await takeDeletionNotices(store, (reason, deletion) => {
+      reportEvent(eventOf("backups_deleted", reason));
+      this.giveUp(deletion);
+    }).catch(ignoreArchiveError);
+    await this.#markDiscard(listing);
+
+    const spans = timeline?.restorableSpans ?? [];
+    const expected = this.#extended(this.#expected, position);
+    const lost = uncoveredParts(expected, spans, windowStart(this.#facts));
+    const gaps = [...timeline ? findLostLog(timeline, this.#lastDiscard(listing)) : [], ...lost];
+    const lostLog = gaps.filter(({ from, to }) =>
+      from >= exactFrom || to / 1_000 <= atMs - staleListingMsMax
+    );
+    this.#expected = unionOf(spans, lost).slice(-expectedCountMax);
+    const survey = this.#survey = {
+      atMs,
+      backups: timeline?.backups ?? [],
+      timeline,
+      hasKeptBackups: inventory.some((one) => one !== timeline),
+      lostLog,
+      lastDrill: drilled,
+      isSettled: gaps.every(({ to }) => to <= windowStart(this.#facts)) &&
+        this.damaged.all.length === 0,
+    };
+    coverage.recordListing(spans, position);
+    if (!await this.#commit()) this.#survey = { ...survey, isSettled: false };
+  }
+
+  /** Cluster time. Reading it closes no version, so an idle cluster writes nothing for it. */
+  get #nowMs(): number {
+    return this.#context.replica.versionNow / 1_000;
+  }
+
+  get #facts(): WindowFacts {
+    return {
+      ...this.#survey,
+      schedule: this.#policy.schedule,
+      nowMs: this.#nowMs,
+      lifecycleRule: this.#context.lifecycleRule?.(),
+      damage: this.#context.state().damage,
+      damaged: this.damaged.all,
+    };
+  }
+
+  /** Extends the last span to the end of the log, unless a backlog was discarded in between. */
+  #extended(spans: readonly Span[], position: number): readonly Span[] {
+    const last = spans.at(-1);
+    const { discardedThrough = 0 } = this.#context.state();
+    const uploadedFrom = Math.max(discardedThrough, this.#context.uploadedFrom?.() ?? 0);
+    if (last === undefined || last.to < uploadedFrom) return spans;
+    return spans.with(-1, { from: last.from, to: Math.max(last.to, position) });
+  }
+
+  /** Evaluates a listing, after checking the objects that it or any reader has given reason to doubt. */
+  async #readInventory(
+    listing: ArchiveListing,
+    corrupt: ReadonlySet<string>,
+  ): Promise<readonly TimelineInventory[]> {
+    const { store, folder, state } = this.#context;
+    const options = { prefix: folder, listing, manifests: this.#manifests, damaged: corrupt };
+    const inventory = await readInventory(store, options);
+    const since = windowStart(this.#facts);
+    const backups = [...listing.segments, ...segmentsIn(listing.names, "verified")]
+      .filter(({ job, to, folder }) => job && (to >= since || folder.includes("/kept/")));
+    for (const backup of new Set(backups.map(segmentName))) {
+      const tables = this.#manifests.get(backup)?.tables;
+      const file = tables === undefined
+        ? "manifest.json"
+        : tables.find(({ name }) => !listing.names.has(backup + name))?.name;
+      if (file !== undefined) this.damaged.suspect({ name: backup + file, reason: "" });
+    }
+    const timelines = new Set([
+      ...listing.histories.values().flatMap((history) => history)
+        .map((part) => timelineOf(part.folder)),
+      ...timelinesOf(state()),
+    ]);
+    await this.damaged.update((name) =>
+      timelines.has(/^past\/(.+)\.json$/.exec(name)?.[1] ?? timelineOf(name))
+    );
+    const damagedObjects = this.damaged.all;
+    if (damagedObjects.length === 0) return inventory;
+    return await readInventory(store, { ...options, damagedObjects });
+  }
+
+  /** Returns the timeline's last drill. Until it has one, a failure in the nearest ancestor still counts. */
+  async #lastDrill(
+    store: ArchiveContext["store"],
+    timeline: TimelineInventory | undefined,
+  ): Promise<DrillReport | undefined> {
+    const own = await lastDrill({ store, folder: this.#context.folder });
+    if (own !== undefined) return own;
+    for (const { folder } of timeline?.history.slice(0, -1).reverse() ?? []) {
+      const inherited = await lastDrill({ store, folder });
+      if (inherited !== undefined) return inherited.isPassed ? undefined : inherited;
+    }
+    return undefined;
+  }
+
+  /** Returns the version up to which gaps may be those of discarded backlogs, here or in an ancestor. */
+  #lastDiscard({ names }: ArchiveListing): number {
+    const { began, discardedThrough = 0 } = this.#context.state();
+    const uploadedFrom = this.#context.uploadedFrom?.() ?? 0;
+    const own = uploadedFrom > began.at ? uploadedFrom : 0;
+    return Math.max(own, discardedThrough, lastDiscardIn(names));
+  }
+
+  /** Lets the archivers of later timelines tell a discarded backlog from lost segments. */
+  async #markDiscard(listing: ArchiveListing): Promise<void> {
+    const { store, folder } = this.#context;
+    const version = this.#lastDiscard(listing);
+    if (version <= lastDiscardIn(listing.names)) return;
+    await store.put(discardMarkerName(folder, version), new Uint8Array()).catch(ignoreArchiveError);
+  }
+
+  /** Commits the findings if they have changed. Returns false if that has failed. */
+  async #commit(): Promise<boolean> {
+    const { past, window: committed } = this.#context.state();
+    const record: WindowRecord = {
+      past,
+      expected: this.#expected,
+      damaged: this.damaged.all,
+      threats: this.threats ?? [],
+      lastDrill: this.#survey?.lastDrill ?? committed?.lastDrill,
+    };
+    // The end of the last span follows from the position, unless a backlog is discarded.
+    const textOf = (one: WindowRecord): string =>
+      JSON.stringify({ ...one, expected: one.expected.flatMap(Object.values).slice(0, -1) });
+    if (committed !== undefined && textOf(record) === textOf(committed)) return true;
+    const commit = this.#context.commitWindow?.(record) ?? Promise.resolve();
+    return await commit.then(() => true, ignore(ShardError)) ?? false;
+  }
+}
+
+/** What a verdict follows from. */
+export interface VerdictFacts {
+  readonly threats: readonly string[];
+  /** Undefined before the first survey. */
+  readonly spans: readonly Span[] | undefined;
+  /** True if the last survey has succeeded, and the log is being shipped. */
+  readonly isCurrent: boolean;
+  readonly isProtected: boolean;
+  readonly lastDrill: Pick<DrillReport, "isPassed" | "reason"> | undefined;
+  readonly damaged: NonNullable<ArchiveState["window"]>["damaged"];
+}
+
+/** Returns the verdict. A failed drill and an unprotected end have problems of their own, so only it lists them as threats. */
+export function windowVerdict(facts: VerdictFacts): WindowVerdict {
+  const { spans = [], isCurrent, isProtected, lastDrill, damaged } = facts;
+  const threats = [...facts.threats];
+  const end = spans.at(-1)?.to;
+  if (lastDrill?.isPassed === false) {
+    threats.push(`the last test restore failed: ${lastDrill.reason}`);
+  }
+  if (isCurrent && !isProtected && end !== undefined) {
+    threats.push(`the times after ${timeOf(end)} cannot be restored until the next full backup`);
+  }
+  const known = end === undefined ? "none" : "restorable";
+  const isKnown = isCurrent && facts.spans !== undefined;
+  const state = threats.length > 0 ? "threatened" : isKnown ? known : "unknown";
+  return { state, spans, threats, damaged };
+}

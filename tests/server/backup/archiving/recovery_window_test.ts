@@ -1,0 +1,262 @@
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import type { WindowVerdict } from "../../../../server/backup/archiving/archive_admin.ts";
+import { withRecentUploads } from "../../../../server/backup/archiving/recent_uploads.ts";
+import { expireManually } from "../../../../server/archive/manual_expiry.ts";
+import {
+  ArchiveError,
+  isSurveyRequested,
+  type ObjectStore,
+  putDamageNotice,
+  requestSurvey,
+  uncoveredParts,
+} from "../../../../storage/mod.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
+import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
+import { ArchivedCluster, target, TestStore } from "../archive_fixture.ts";
+import { withPair, write } from "../switchover/pair.ts";
+
+/** A cluster with two full backups that have tables, and log before and after each. */
+class BackedUp {
+  constructor(readonly cluster: ArchivedCluster) {}
+
+  static async open(names: readonly string[] = ["a"]): Promise<BackedUp> {
+    const opened = new BackedUp(await ArchivedCluster.open(names));
+    await opened.cluster.shipping();
+    for (const _ of [1, 2]) {
+      await opened.write();
+      await opened.run("full");
+    }
+    await opened.write();
+    await opened.cluster.run(65_000);
+    equal(opened.verdict.state, "restorable");
+    return opened;
+  }
+
+  get node() {
+    const members = [...this.cluster.members.values()];
+    return (members.find(({ node }) => node.archives.status(target)) ?? members[0]).node;
+  }
+
+  get verdict(): WindowVerdict {
+    const window = this.node.archives.status(target)?.window;
+    ok(window !== undefined);
+    return window;
+  }
+
+  /** The jobs that the status reports. */
+  get failing(): string[] {
+    return this.node.jobs.troubles.map(({ job }) => job);
+  }
+
+  async write(): Promise<void> {
+    for (const key of ["a", "b", "c"]) {
+      await this.cluster.put(key, "1", [...this.cluster.members.keys()][0]);
+      await this.cluster.run(1_500);
+    }
+  }
+
+  run(kind: "full" | "drill"): Promise<object> {
+    return this.cluster.world.scheduler.until(this.node.archives.run(target, kind));
+  }
+
+  /** Does what follows each command or listing. */
+  reassess(): Promise<void> {
+    const reassessing = this.node.archives.reassess(target, { mayBeRepaired: true });
+    return this.cluster.world.scheduler.until(reassessing);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.cluster[Symbol.asyncDispose]();
+  }
+}
+
+async function namesIn(store: ObjectStore, pattern: RegExp): Promise<string[]> {
+  return (await store.list("")).map(({ name }) => name).filter((name) => pattern.test(name));
+}
+
+/** Deletes or corrupts objects, and returns a function that puts them back. */
+async function damage(
+  store: ObjectStore,
+  names: readonly string[],
+  how: "delete" | "corrupt",
+): Promise<() => Promise<void>> {
+  ok(names.length > 0);
+  const saved = new Map<string, Uint8Array>();
+  for (const name of names) {
+    const bytes = await store.get(name) ?? new Uint8Array();
+    saved.set(name, bytes);
+    await (how === "delete" ? store.delete(name) : store.put(name, bytes.map((byte) => byte ^ 1)));
+  }
+  return async () => {
+    for (const [name, bytes] of saved) await store.put(name, bytes);
+  };
+}
+
+Deno.test("uncoveredParts() returns what spans lack, including single versions", () => {
+  const spans = (...ends: [number, number][]) => ends.map(([from, to]) => ({ from, to }));
+  const wanted = spans([2, 2], [4, 20]);
+  deepEqual(uncoveredParts(wanted, wanted, 0), []);
+  deepEqual(
+    uncoveredParts(wanted, spans([6, 8], [9, 15]), 0),
+    spans([2, 2], [4, 6], [8, 9], [15, 20]),
+  );
+  deepEqual(uncoveredParts(wanted, spans([6, 20]), 6), []);
+  deepEqual(uncoveredParts(wanted, [], 5), spans([5, 20]));
+});
+
+Deno.test("withRecentUploads() lists an upload that a stale listing omits, unless it is gone", async () => {
+  const inner = new TestStore();
+  inner.list = () => Promise.resolve([]);
+  const { store, consistentStore } = withRecentUploads(inner, new ManualClock());
+  for (const name of ["a/1", "a/2", "b/1"]) await store.put(name, new Uint8Array(1));
+  await inner.delete("a/2");
+  deepEqual(await consistentStore.list("a/"), [{ name: "a/1", sizeBytes: 1 }]);
+});
+
+Deno.test("a listing that lacks a backup or log fails the status at once, until they are back", async () => {
+  await using one = await BackedUp.open();
+  const { store } = one.cluster;
+  const backups = await namesIn(store, /\/backup\//);
+  const oldest = backups[0].slice(0, backups[0].lastIndexOf("/"));
+  const cases = [
+    () => backups,
+    () => backups.filter((name) => name.startsWith(oldest)),
+    () => backups.filter((name) => name.endsWith(".sst")).slice(-1),
+    async () => (await namesIn(store, /\/log\//)).slice(2, 3),
+    async () => (await namesIn(store, /\/log\//)).slice(-1),
+  ];
+  for (const select of cases) {
+    await one.write();
+    const repair = await damage(store, await select(), "delete");
+    await one.reassess();
+    deepEqual([one.verdict.state, one.failing], ["threatened", ["recovery_window"]], `${select}`);
+    await repair();
+    await one.reassess();
+    deepEqual([one.verdict.state, one.failing], ["restorable", []], `${select}`);
+  }
+});
+
+Deno.test("a new backup does not hide the loss of the old ones, until an expiry gives them up", async () => {
+  await using one = await BackedUp.open();
+  const { cluster, cluster: { store, world: { scheduler } } } = one;
+  await damage(store, await namesIn(store, /\/backup\//), "delete");
+  await one.run("full");
+  await one.write();
+  await cluster.run(130_000);
+  await cluster.start([["a", cluster.kill("a")]]);
+  await cluster.shipping(200_000);
+  await one.reassess();
+  match(one.verdict.threats.join(), /cannot be restored/);
+
+  // As `backup expire --from` does.
+  const tools = { store, clock: new SimClock(scheduler) };
+  await scheduler.until(expireManually(tools, { ...tools, keepMs: 1_000, keepFullCount: 1 }));
+  await one.reassess();
+  deepEqual([one.verdict.state, one.failing], ["restorable", []]);
+});
+
+Deno.test("what a drill finds outlasts a change of leader and a restart, and ends with the repair", async () => {
+  await using one = await BackedUp.open([..."abc"]);
+  const { cluster } = one;
+  const repair = await damage(
+    cluster.store,
+    await namesIn(cluster.store, /backup.*sst$/),
+    "corrupt",
+  );
+  await damage(cluster.store, (await namesIn(cluster.store, /\/log\//)).slice(-2, -1), "corrupt")
+    .then(async (repairLog) => {
+      await one.run("drill");
+      await repairLog();
+    });
+  const check = (): void => {
+    const { state, threats } = one.verdict;
+    deepEqual([state, one.failing.includes("recovery_window")], ["threatened", true]);
+    match(threats.join(), /corrupt.*test restore failed/);
+    equal(one.node.archives.status(target)?.lastDrill?.isPassed, false);
+  };
+  const untilClaimed = () => cluster.until(() => one.node.archives.status(target) !== undefined);
+  check();
+  // The state of the cluster suffices, as it must in a full store.
+  await damage(cluster.store, await namesIn(cluster.store, /^damaged\//), "delete");
+  const { name } = await cluster.shipping();
+  const image = cluster.kill(name);
+  await untilClaimed();
+  check();
+  await cluster.start([[name, image]]);
+  await cluster.start([...cluster.members.keys()].map((name) => [name, cluster.kill(name)]));
+  await untilClaimed();
+  check();
+
+  await repair();
+  await cluster.shipping(200_000);
+  await cluster.until(() => one.verdict.damaged.length === 0);
+  await one.run("drill");
+  await cluster.until(() => one.verdict.state === "restorable" && one.failing.length === 0);
+  deepEqual(await namesIn(cluster.store, /^damaged\//), []);
+});
+
+Deno.test("a notice in the archive counts within seconds, but only if the archiver confirms it", async () => {
+  await using one = await BackedUp.open();
+  const { cluster, cluster: { store } } = one;
+  const name = (await namesIn(store, /\/log\//))[2];
+  for (const isCorrupt of [false, true]) {
+    if (isCorrupt) await damage(store, [name], "corrupt");
+    await putDamageNotice(store, { name, reason: "its checksum is wrong" });
+    await requestSurvey(store, cluster.state().past);
+    await cluster.run(3_000);
+    equal(await isSurveyRequested(store, cluster.state().past), false);
+    deepEqual(one.failing, isCorrupt ? ["recovery_window"] : []);
+    equal(one.verdict.spans.length, isCorrupt ? 2 : 1);
+    equal((await namesIn(store, /^damaged\//)).length, Number(isCorrupt));
+  }
+});
+
+Deno.test("a new primary reports the damage and the gaps of the timeline before its switchover", async () => {
+  for (const how of ["corrupt", "delete"] as const) {
+    await withPair({}, async (pair) => {
+      const { east, west, sites: { clock, store } } = pair;
+      const archivesOf = (site: Site) =>
+        site.members.values().map(({ node }) => node.archives)
+          .find((archives) => archives.status(archiveUrl)?.window?.state !== undefined);
+      for (const _ of [1, 2, 3]) {
+        await write(east);
+        await clock.sleep(2_000);
+      }
+      await archivesOf(east)?.run(archiveUrl, "full");
+      await clock.sleep(61_000);
+      const [name] = (await namesIn(store, /\/log\//)).slice(2);
+      const repair = await damage(store, [name], how);
+      await archivesOf(east)?.reassess(archiveUrl, { damaged: [{ name, reason: "" }] });
+      await pair.switchOver();
+      const stateIs = (state: string) => () =>
+        archivesOf(west)?.status(archiveUrl)?.window?.state === state;
+      await pair.sites.until(stateIs("threatened"), 10_000);
+      await repair();
+      await pair.sites.until(stateIs("restorable"), 130_000);
+    });
+  }
+});
+
+Deno.test("a backup that waits for space fails the status with its error, and does not block expiry", async () => {
+  await using one = await BackedUp.open();
+  const { cluster, cluster: { store, world: { scheduler } }, node: { archives } } = one;
+  const count = async () => (await namesIn(store, /manifest/)).length;
+  const before = await count();
+  store.beforePut = async (name) => {
+    if (!/backup.*sst$/.test(name) || await count() < before) return;
+    throw new ArchiveError("store_unavailable", "StorageFull");
+  };
+  const backup = archives.run(target, "full");
+  await cluster.run(40_000);
+  equal(archives.status(target)?.jobError, "StorageFull");
+  deepEqual(one.node.jobs.troubles.map(({ job, state, reason }) => [job, state, reason]), [
+    ["full_backup", "failing", "StorageFull"],
+  ]);
+  const { soon } = cluster.member();
+  await scheduler.until(archives.changePolicy(target, { set: { keepMs: 5_000 }, reset: [] }, soon));
+  await cluster.until(() => archives.status(target)?.jobError === undefined, 100_000);
+  await scheduler.until(backup);
+  await cluster.run(10_000);
+  deepEqual([one.verdict.state, one.failing], ["restorable", []]);
+});
