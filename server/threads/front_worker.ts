@@ -48,6 +48,8 @@ function run({ setup, ends, address }: FrontStart): void {
   const heap = withReserved(front.server.memory.work);
   const boundGarbage = garbageBound(clock, { ...garbageLimits.http, memory }, heap);
   garbageChecks.add(boundGarbage);
+  // Parsing the documents of one response can fill the memory before any request ends or transfers a byte.
+  setInterval(boundGarbage, memory.plan.garbageCheckMs);
   // Loading the modules has grown the heap, and no request is waiting yet.
   const releaseHeap = heapRelease(clock, { memory, work: front.server.memory.work });
   setInterval(() => {
@@ -55,9 +57,7 @@ function run({ setup, ends, address }: FrontStart): void {
     if (limitBytes !== memory.plan.limitBytes) memory.plan = memoryPlan(limitBytes);
     const { hasNewFigures } = front.server;
     releaseHeap(hasNewFigures);
-    if (!hasNewFigures && front.server.authenticator.expiries.isEmpty) return;
-    front.tellFigures();
-    boundGarbage();
+    if (hasNewFigures || !front.server.authenticator.expiries.isEmpty) front.tellFigures();
   }, figuresMs);
 
   let hasDescriptors = true;
