@@ -1,8 +1,10 @@
 /**
- * A model of the links between timelines (`storage/archive/lineage.ts`), explored exhaustively.
+ * A model of the links between timelines (`storage/archive/lineage.ts`), and of the clusters that a takeover fences
+ * (`server/backup/standby/relatives.ts`), explored exhaustively.
  *
  * Any timeline can be continued by a promotion, a forced recovery or a restore, and any cluster can stop and return.
- * The clusters act only on the links that they have recorded. The checker knows what really happened.
+ * The first two are _takeovers_. The clusters act only on what the archive shows. The checker knows what really
+ * happened.
  *
  * Omitted: the timing of checks and of expiry, which `fencing.ts` and `expiry.ts` cover.
  *
@@ -10,13 +12,28 @@
  */
 import type { Model, Step } from "../shards/explore.ts";
 
+const unfenced = "a replaced cluster accepts writes, and was not named";
+const stoppedByTrial = "a trial stops the original beside which it ran";
+
 /** Deliberate faults, each with the violation that it must cause. */
 export const mistakes = {
   recovery_unlinked: "a successor has a shorter window",
   /** Only the last two timelines are checked for promotion records. */
-  watches_one_link: "a replaced primary accepts writes",
-  restore_fences: "a cluster is fenced without a promotion of its standby",
+  watches_one_link: unfenced,
+  /** A promotion leaves a record only for the timeline that it followed. */
+  fences_followed_only: unfenced,
+  recovery_unrecorded: unfenced,
+  fences_every_relative: stoppedByTrial,
+  /** A cluster is spared, but not the earlier timelines that it checks. */
+  spares_one_timeline: stoppedByTrial,
+  /** Every cluster that has archived since the lines parted is spared, even a later restore. */
+  spares_later_copies: "a takeover spares a cluster that was restored from its own history",
+  /** The record of a recovery applies to all clusters that check the timeline. */
+  recovery_unaddressed: "a recovery is fenced by itself, or by an earlier one",
+  restore_fences: "a restore fences a cluster",
   ignores_restores: "two primaries go unnoticed",
+  /** A takeover does not report a copy that it has failed to fence. */
+  reports_one_side: "only one side of a takeover reports the split brain",
   reports_copies: "a copy raises an alarm in production",
   expires_source: "a copy expires the backups of its source",
   expires_parents_only: "a cluster's own past never expires",
@@ -25,35 +42,43 @@ export const mistakes = {
 export type Mistake = keyof typeof mistakes;
 
 const causes = ["promotion", "recovery", "restore"] as const;
+type Cause = typeof causes[number];
 
 /** A timeline and the cluster that writes it. Timelines are numbered in the order of their creation. */
 interface Timeline {
-  readonly cause: typeof causes[number] | "new";
+  readonly cause: Cause | "new";
   readonly link: number | undefined;
   readonly status: "writing" | "down" | "fenced";
-  /** Set if the archive has a promotion record that fences its cluster. */
-  readonly hasRecord: boolean;
+  /** The newest timeline that existed when this one last grew. */
+  readonly grewAfter: number;
+  /** The takeovers that have left a record for this timeline. */
+  readonly records: readonly number[];
+  /** The takeovers through which its cluster kept archiving. */
+  readonly outlived: readonly number[];
+  /** The clusters that its takeover has named as not fenced. */
+  readonly named: readonly number[];
+  readonly fencedBy?: number;
   readonly hasPolicy: boolean;
   readonly hasStopped?: true;
-  /** The following are known to the checker only. */
-  readonly isReplaced: boolean;
+  /** The following are known to the checker only. The takeovers that have claimed to replace its cluster. */
+  readonly replacedBy: readonly number[];
+  /** The restored copies beside which its cluster has run. */
+  readonly trials: readonly number[];
   /** The timelines whose data it continues without a restore in between. */
   readonly ownPast: readonly number[];
-  /** Its own number, and those of the clusters from whose disks it was recovered. */
-  readonly disks: readonly number[];
 }
 
 type State = readonly Timeline[];
 
 const timelineCountMax = 4;
+const blank = { records: [], outlived: [], named: [], replacedBy: [], trials: [], ownPast: [] };
 
 /** Returns the model, perhaps with a mistake. */
 export function succession(mistake?: Mistake): Model<State> {
   return {
-    initial: [{
-      ...{ cause: "new", link: undefined, status: "writing", hasRecord: false, hasPolicy: true },
-      ...{ isReplaced: false, ownPast: [], disks: [0] },
-    }],
+    initial: [
+      { ...blank, cause: "new", link: undefined, status: "writing", grewAfter: 0, hasPolicy: true },
+    ],
     nameOf: (state) => JSON.stringify(state),
     steps: (state) => stepsOf(state, mistake),
     isFinished: () => true,
@@ -63,36 +88,104 @@ export function succession(mistake?: Mistake): Model<State> {
 
 function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
   const steps: Step<State>[] = [];
-  const add = (label: string, next: State): void => {
+  const add = (label: string, changed: State): void => {
+    const next = withArchiving(changed);
     steps.push({ label, state: next, isChance: true, violation: violationOf(next, mistake) });
   };
   for (const [at, one] of state.entries()) {
     if (one.status === "writing" && !one.hasStopped) {
       add(`${at} stops`, state.with(at, { ...one, status: "down", hasStopped: true }));
     }
-    if (one.status === "down") {
-      const watched = chain(state, at, ["recovery"])
-        .slice(0, mistake === "watches_one_link" ? 2 : undefined);
-      const status = watched.some((own) => state[own].hasRecord) ? "fenced" : "writing";
-      add(`${at} starts`, state.with(at, { ...one, status }));
-    }
+    if (one.status === "down") add(`${at} starts`, started(state, at, mistake));
     for (const cause of state.length < timelineCountMax ? causes : []) {
-      const isAbsent = !state.some(({ disks, status }) =>
-        disks.includes(at) && status === "writing"
-      );
-      const isReplaced = one.isReplaced || (cause === "promotion" && isAbsent);
-      const hasRecord = one.hasRecord || isReplaced ||
-        (cause === "restore" && mistake === "restore_fences");
-      const link = cause === "recovery" && mistake === "recovery_unlinked" ? undefined : at;
-      add(`a ${cause} continues ${at}`, [...state.with(at, { ...one, isReplaced, hasRecord }), {
-        ...{ cause, link, status: "down", hasRecord: false, isReplaced: false },
-        hasPolicy: link !== undefined && state[link].hasPolicy,
-        ownPast: cause === "restore" ? [] : [at, ...one.ownPast],
-        disks: [state.length, ...cause === "recovery" ? one.disks : []],
-      }]);
+      add(`a ${cause} continues ${at}`, continued(state, { base: at, cause, mistake }));
     }
   }
   return steps;
+}
+
+/** Lets every running cluster archive. An idle one does so too, because a new copy probes its relatives. */
+function withArchiving(state: State): State {
+  return state.map((one, at) => {
+    if (one.status !== "writing") return one;
+    const trials = [...state.keys()].filter((copy) =>
+      one.trials.includes(copy) ||
+      (copy > at && state[copy].cause === "restore" && state[copy].status === "writing")
+    );
+    return { ...one, trials, grewAfter: state.length - 1 };
+  });
+}
+
+/** Starts a cluster, which checks the records of its own timeline and of those that it was recovered from. */
+function started(state: State, at: number, mistake: Mistake | undefined): State {
+  const watched = chain(state, at, ["recovery"])
+    .slice(0, mistake === "watches_one_link" ? 2 : undefined);
+  const fencedBy = watched.flatMap((timeline) =>
+    state[timeline].records.filter((by) =>
+      state[by].cause !== "recovery" || timeline === at || mistake === "recovery_unaddressed"
+    )
+  ).find((by) => !state[at].outlived.includes(by));
+  const status = fencedBy === undefined ? "writing" : "fenced";
+  return state.with(at, { ...state[at], status, fencedBy });
+}
+
+function continued(
+  before: State,
+  { base, cause, mistake }: { base: number; cause: Cause; mistake: Mistake | undefined },
+): State {
+  const id = before.length;
+  const link = cause === "recovery" && mistake === "recovery_unlinked" ? undefined : base;
+  const { outlived, replacedBy, trials, ownPast } = before[base];
+  const promotions = replacedBy.filter((by) => before[by].cause === "promotion");
+  const state = started(
+    [...before, {
+      ...{ ...blank, cause, link, status: "down", grewAfter: id },
+      ...cause === "recovery" && { outlived, trials, replacedBy: promotions },
+      hasPolicy: link !== undefined && before[link].hasPolicy,
+      ownPast: cause === "restore" ? [] : [base, ...ownPast],
+    }],
+    id,
+    mistake,
+  );
+  // A recovered cluster that finds itself fenced has taken nothing over.
+  const isTakeover = cause !== "restore" && state[id].status === "writing";
+  if (!isTakeover && mistake !== "restore_fences") return state;
+  const named = spared(before, { base, mistake });
+  const isAddressed = (at: number): boolean => {
+    if (cause === "recovery") return mistake !== "recovery_unrecorded";
+    const hasDirectRecord = chain(state, at, ["recovery"]).includes(base);
+    return at === base || (!hasDirectRecord && mistake !== "fences_followed_only");
+  };
+  return state.map((one, at) => {
+    if (at === id) return { ...one, named };
+    const isNamed = named.includes(at);
+    return {
+      ...one,
+      ...!isNamed && isAddressed(at) && { records: [...one.records, id] },
+      ...one.status === "writing" && { outlived: [...one.outlived, id] },
+      ...one.status !== "writing" && !isNamed && { replacedBy: [...one.replacedBy, id] },
+    };
+  });
+}
+
+/** Returns the clusters that have archived since the history of `base` parted from theirs, except for later copies. */
+function spared(
+  state: State,
+  { base, mistake }: { base: number; mistake: Mistake | undefined },
+): number[] {
+  if (mistake === "fences_every_relative") return [];
+  const ours = chain(state, base, causes);
+  const beside = [...state.keys()].filter((other) => {
+    const theirs = chain(state, other, causes);
+    const ourLinks = ours.filter((one) => !theirs.includes(one));
+    const parted = ourLinks.at(-1) ?? Infinity;
+    const isRestore = (one: number): boolean => state[one].cause === "restore";
+    const isLaterCopy = !ourLinks.some(isRestore) && mistake !== "spares_later_copies" &&
+      theirs.some((one) => one > parted && isRestore(one));
+    return state[other].grewAfter >= parted && !isLaterCopy;
+  });
+  if (mistake === "spares_one_timeline") return beside;
+  return [...new Set(beside.flatMap((other) => chain(state, other, ["recovery"])))];
 }
 
 /** Returns a timeline and its predecessors, as far as their links have one of the given causes. */
@@ -103,36 +196,65 @@ function chain(state: State, at: number, followed: readonly string[]): number[] 
     : [at];
 }
 
-/** A cluster reports a relative, unless that descends from a later restore than it does itself. */
+/** A cluster reports a relative, unless that descends from a restore which is later than its own timeline. */
 function reports(state: State, pair: readonly number[], mistake: Mistake | undefined): boolean {
   const [ownRoot, root] = pair.map((at) => chain(state, at, causes).at(-1));
   const [ownCopy, copy] = pair.map((at) =>
     Math.min(...chain(state, at, ["promotion", "recovery"]))
   );
   if (mistake === "ignores_restores") return copy === ownCopy;
-  return root === ownRoot && (copy <= ownCopy || mistake === "reports_copies");
+  const newest = mistake === "reports_one_side" ? ownCopy : pair[0];
+  const hasRecord = state[pair[0]].records.includes(pair[1]) && state[pair[1]].cause !== "restore";
+  return root === ownRoot && (copy <= newest || hasRecord || mistake === "reports_copies");
 }
 
 function violationOf(state: State, mistake: Mistake | undefined): string | undefined {
+  if (state.some(({ hasPolicy }) => !hasPolicy)) return mistakes.recovery_unlinked;
+  return [...state.keys()].map((at) =>
+    fencingViolation(state, at) ??
+      (state[at].status === "writing" ? primaryViolation(state, at, mistake) : undefined)
+  ).find((violation) => violation !== undefined);
+}
+
+function fencingViolation(state: State, at: number): string | undefined {
+  const { status, fencedBy, replacedBy, trials, named, link = 0 } = state[at];
+  const history = chain(state, at, causes);
+  const isOwnCopy = (other: number): boolean => state[other].cause === "restore" && other > link;
+  const isCopy = history.some((one) => state[one].cause === "restore");
+  if (!isCopy && named.some(isOwnCopy)) return mistakes.spares_later_copies;
+  if (fencedBy === undefined) {
+    return status === "writing" && replacedBy.length > 0 ? unfenced : undefined;
+  }
+  const { cause } = state[fencedBy];
+  if (cause === "restore") return mistakes.restore_fences;
+  if (cause === "recovery" && fencedBy <= at) return mistakes.recovery_unaddressed;
+  const isByTrial = chain(state, fencedBy, causes).some((one) => trials.includes(one));
+  return isByTrial ? stoppedByTrial : undefined;
+}
+
+function primaryViolation(
+  state: State,
+  at: number,
+  mistake: Mistake | undefined,
+): string | undefined {
+  const { ownPast, outlived } = state[at];
   const expiredLinks = mistake === "expires_source"
     ? causes
     : ["promotion", ...mistake === "expires_parents_only" ? [] : ["recovery"]];
-  const isProduction = (at: number): boolean => at === 0 || state[at].ownPast.includes(0);
-  for (const [at, { status, hasPolicy, disks, ownPast }] of state.entries()) {
-    if (!hasPolicy) return mistakes.recovery_unlinked;
-    const isReplaced = disks.some((own) => state[own].isReplaced);
-    if (status === "fenced" && !isReplaced) return mistakes.restore_fences;
-    if (status !== "writing") continue;
-    if (isReplaced) return mistakes.watches_one_link;
-    const expired = chain(state, at, expiredLinks).slice(1);
-    if (expired.some((one) => !ownPast.includes(one))) return mistakes.expires_source;
-    if (ownPast.some((one) => !expired.includes(one))) return mistakes.expires_parents_only;
-    for (const other of state.keys()) {
-      if (other === at || state[other].status !== "writing") continue;
-      const isReported = reports(state, [at, other], mistake);
-      if (!isReported && !reports(state, [other, at], mistake)) return mistakes.ignores_restores;
-      if (isReported && isProduction(at) && !isProduction(other)) return mistakes.reports_copies;
-    }
+  const expired = chain(state, at, expiredLinks).slice(1);
+  if (expired.some((one) => !ownPast.includes(one))) return mistakes.expires_source;
+  if (ownPast.some((one) => !expired.includes(one))) return mistakes.expires_parents_only;
+  const isProduction = (one: number): boolean => one === 0 || state[one].ownPast.includes(0);
+  for (const other of state.keys()) {
+    if (other === at || state[other].status !== "writing") continue;
+    const isReported = reports(state, [at, other], mistake);
+    const isReturned = reports(state, [other, at], mistake);
+    if (!isReported && !isReturned) return mistakes.ignores_restores;
+    const isClaimed = outlived.includes(other) && state[at].records.includes(other) &&
+      state[other].cause !== "restore";
+    if (isClaimed && !(isReported && isReturned)) return mistakes.reports_one_side;
+    const isMereCopy = other > at && state[other].cause === "restore";
+    if (isReported && isProduction(at) && isMereCopy) return mistakes.reports_copies;
   }
   return undefined;
 }
