@@ -13,6 +13,7 @@
 import type { Clock, Deadline } from "../../storage/env/mod.ts";
 import type { SwitchoverState } from "../../sharding/backup/mod.ts";
 import { encryptionQuery, encryptionWarnings, withoutEncryption } from "./bucket_encryption.ts";
+import { unfencedRefusal } from "./standby/fencing_plan.ts";
 import {
   olderSideError,
   type PrimaryStep,
@@ -33,6 +34,8 @@ export interface SwitchoverProcedureConfig {
   readonly timeoutMs: number;
   /** Ends a switchover early. It is aborted if it still can be. */
   readonly signal?: AbortSignal;
+  /** Accepts related clusters that the switchover does not fence. */
+  readonly force?: boolean;
   onProgress?(text: string): void;
 }
 
@@ -141,6 +144,11 @@ export class SwitchoverProcedure {
       this.#probe(standby),
       ...rejoins ? [this.#probe(primary, archive)] : [],
     ]);
+    const { unfenced = [] } = probes[0];
+    if (unfenced.length > 0 && this.#config.force !== true) {
+      const { code, reason } = unfencedRefusal(unfenced);
+      throw new SwitchoverError(code, reason);
+    }
     return {
       // Each cluster ignores the IDs of its earlier switchovers, and their clocks may differ.
       id: Math.max(from.nextId, to.lastId + 1),
@@ -148,6 +156,7 @@ export class SwitchoverProcedure {
       progress: "new",
       isReady: probes.every(({ failures }) => failures.length === 0),
       warnings: [
+        ...unfenced,
         ...new Set([...warningsOf(from, to), ...probes.flatMap(({ warnings }) => warnings)]),
       ],
     };

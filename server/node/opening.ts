@@ -177,6 +177,7 @@ export async function openParts(
   opened.defer(() => archives.stop());
   const fencing: Fencing = new Fencing({
     ...{ ...archiving, archives, holdsData, openArchive: config.openArchive },
+    mark: held.mark,
     onFenced: (refusal) => router.watches.failAll(refusal),
   });
   opened.defer(() => void stopping.push(fencing.stop()));

@@ -152,6 +152,7 @@ export const replicationExamples: Examples = {
       time: standby.time,
       archivedUpTo: standby.time,
       effects: [`the promoted cluster archives to ${standby.from}`],
+      fencing: { fenced: [standby.past], unfenced: [] },
       leftBehind: [],
       warnings: [],
       refusal: null,

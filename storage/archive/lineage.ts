@@ -8,7 +8,8 @@
  * | `promotion` | A switchover or a failover | `parent`, `source` |
  * | `copy` | A restore, or cloned disks | Only `source`, or `origin` and the reason `cloned` |
  *
- * A copy may be a mere trial, so it has no effect on the cluster from which it was made.
+ * A copy may be a mere trial, so it has no effect on the cluster from which it was made. A promotion and a forced
+ * recovery are _takeovers_: they claim to replace all earlier clusters of their lineage.
  *
  * @module
  */
@@ -56,16 +57,31 @@ export class Lineage {
     return new Set(this.chain(last, ["continuation", "promotion"]).map(({ name }) => name));
   }
 
+  /** Tells whether a timeline began with a restore, or on cloned disks. */
+  isCopy(record: ListedTimeline): boolean {
+    return linkKindOf(record) === "copy";
+  }
+
+  /** Tells whether a timeline began with a promotion, or with a forced recovery, which changes the cluster's ID. */
+  isTakeover(record: ListedTimeline): boolean {
+    if (linkKindOf(record) !== "continuation") return linkKindOf(record) === "promotion";
+    const previousId = this.#records.get(record.origin ?? "")?.clusterId;
+    return previousId !== undefined && previousId !== record.clusterId;
+  }
+
   /**
    * Returns the timelines that must not be written at the same time as this one: all that have a predecessor in common
-   * with it, except for later copies. Of two related timelines, at least one is therefore a rival of the other.
+   * with it, except for copies that are later than its own last copy or takeover. Of two related timelines, at least
+   * one is therefore a rival of the other.
    */
   rivalsOf(own: ListedTimeline): ListedTimeline[] {
     const ours = this.chain(own);
+    const takeovers = ours.filter((one) => this.isTakeover(one));
+    const claimedAt = Math.max(copiedAt(ours), ...takeovers.map(startOf));
     return [...this.#records.values()].filter((other) => {
       const theirs = this.chain(other);
       return other.name !== own.name && theirs.at(-1)?.name === ours.at(-1)?.name &&
-        copiedAt(theirs) <= copiedAt(ours);
+        copiedAt(theirs) <= claimedAt;
     });
   }
 }

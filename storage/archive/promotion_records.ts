@@ -1,5 +1,6 @@
 /**
- * The records with which promoted standbys tell the primary of a timeline that they have taken over.
+ * The records with which promoted standbys and recovered clusters tell the writer of a timeline that they have taken
+ * over.
  *
  * ```
  * promoted/<timeline>-<number>.json
@@ -14,11 +15,11 @@ import { getMetadata, putMetadata } from "./metadata_object.ts";
 import type { ObjectStore } from "./object_store.ts";
 import { isUnreadable } from "./timeline.ts";
 
-/** The promotion of a standby. On disk. */
+/** A takeover, as told to the writer of one timeline. On disk. */
 export interface PromotionRecord {
-  /** The timeline that the standby followed. */
+  /** The timeline that the standby followed, unless the record is indirect. */
   readonly timeline: string;
-  /** The successor has the timeline's writes up to this version. 0 if the record is unreadable. */
+  /** The successor has the timeline's writes up to this version. 0 if that is unknown. */
   readonly version: number;
   /** The time of the promotion, as a version of the successor. */
   readonly promotedAt: number;
@@ -30,6 +31,12 @@ export interface PromotionRecord {
   readonly successor: string;
   /** Set for a planned switchover: its ID, or 0 if that is unknown. */
   readonly switchoverId?: number;
+  /** Set unless the successor was a standby of this timeline. Absent before release 0.7.0, like the next fields. */
+  readonly isIndirect?: true;
+  /** Set by a forced recovery: the record is only for the cluster with this ID, and not for those recovered from it. */
+  readonly writerId?: string;
+  /** Set if the successor descends from a restored or cloned copy, which may be a trial. */
+  readonly isFromCopy?: true;
 }
 
 const recordCountMax = 1_000;
@@ -49,11 +56,41 @@ export async function getPromotion(
   }
 }
 
-/** Returns the records of a timeline, oldest first. @throws {ArchiveError} */
+/** Returns the promotions of a timeline's own standbys, oldest first. @throws {ArchiveError} */
 export async function promotionsOf(
   store: ObjectStore,
   timeline: string,
 ): Promise<readonly PromotionRecord[]> {
+  return (await recordsOf(store, timeline)).filter(({ isIndirect }) => !isIndirect);
+}
+
+/**
+ * Adds a record, unless the same takeover has one already. Two successors may choose the same number at once, and one
+ * then overwrites the other. The caller therefore repeats the call later.
+ *
+ * @param formerIds The IDs that the successor had before forced recoveries.
+ * @returns The promotions of the timeline's other standbys. @throws {ArchiveError}
+ */
+export async function putPromotion(
+  store: ObjectStore,
+  record: PromotionRecord,
+  formerIds: readonly string[] = [],
+): Promise<readonly PromotionRecord[]> {
+  const records = await recordsOf(store, record.timeline);
+  const isOther = ({ successorId }: PromotionRecord): boolean =>
+    successorId !== record.successorId && !formerIds.includes(successorId);
+  // A cluster leaves a timeline once, and a recovery gives it a new ID. Only indirect promotions can recur.
+  const isRepeat = (one: PromotionRecord): boolean =>
+    !isOther(one) && one.isIndirect === record.isIndirect &&
+    one.writerId === record.writerId &&
+    (!one.isIndirect || one.writerId !== undefined || one.promotedAt === record.promotedAt);
+  if (!records.some(isRepeat)) {
+    await putMetadata(store, nameOf(record.timeline, records.length + 1), record);
+  }
+  return records.filter((one) => isOther(one) && !one.isIndirect);
+}
+
+async function recordsOf(store: ObjectStore, timeline: string): Promise<PromotionRecord[]> {
   const records: PromotionRecord[] = [];
   while (records.length < recordCountMax) {
     const record = await getPromotion(store, { timeline, number: records.length + 1 });
@@ -61,28 +98,6 @@ export async function promotionsOf(
     records.push(record);
   }
   return records;
-}
-
-/**
- * Adds a record, unless the same successor has one already. Two standbys may choose the same number at once, and one
- * then overwrites the other. The caller therefore repeats the call later.
- *
- * @param formerIds The IDs that the successor had before forced recoveries.
- * @returns The records of other successors. @throws {ArchiveError}
- */
-export async function putPromotion(
-  store: ObjectStore,
-  record: PromotionRecord,
-  formerIds: readonly string[] = [],
-): Promise<readonly PromotionRecord[]> {
-  const records = await promotionsOf(store, record.timeline);
-  const others = records.filter(({ successorId }) =>
-    successorId !== record.successorId && !formerIds.includes(successorId)
-  );
-  if (others.length === records.length) {
-    await putMetadata(store, nameOf(record.timeline, records.length + 1), record);
-  }
-  return others;
 }
 
 function nameOf(timeline: string, number: number): string {

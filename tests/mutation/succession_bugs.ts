@@ -6,6 +6,7 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const tests = ["tests/server/backup/fencing/succession_test.ts"];
+const takeoverTests = ["tests/server/backup/fencing/takeover_test.ts"];
 
 export const successionBugs: readonly PlantedBug[] = [
   {
@@ -59,7 +60,7 @@ export const successionBugs: readonly PlantedBug[] = [
   {
     name: "lineage: production reports a trial copy",
     file: "storage/archive/lineage.ts",
-    find: "copiedAt(theirs) <= copiedAt(ours)",
+    find: "copiedAt(theirs) <= claimedAt",
     replace: "true",
     tests,
     filter: "trial copy",
@@ -67,8 +68,8 @@ export const successionBugs: readonly PlantedBug[] = [
   {
     name: "lineage: a copy does not report its source",
     file: "storage/archive/lineage.ts",
-    find: "copiedAt(theirs) <= copiedAt(ours)",
-    replace: "copiedAt(theirs) === copiedAt(ours)",
+    find: "copiedAt(theirs) <= claimedAt",
+    replace: "copiedAt(theirs) === claimedAt",
     tests,
     filter: "trial copy",
   },
@@ -79,5 +80,21 @@ export const successionBugs: readonly PlantedBug[] = [
     replace: "false",
     tests,
     filter: "leaves its source alone",
+  },
+  {
+    name: "takeover: only the followed timeline is fenced",
+    file: "server/backup/standby/relatives.ts",
+    find: '(kind === "recovery" || !continuesReplaced)',
+    replace: 'kind === "recovery"',
+    tests: takeoverTests,
+    filter: "fences a restored primary",
+  },
+  {
+    name: "takeover: a trial copy fences its original",
+    file: "server/backup/standby/relatives.ts",
+    find: "end > partedAt",
+    replace: "false",
+    tests: takeoverTests,
+    filter: "does not stop the idle original",
   },
 ];

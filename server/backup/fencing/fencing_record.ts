@@ -17,6 +17,8 @@ import type { ArchiveAdmin } from "../archiving/archives.ts";
 
 /** What the parts of fencing share: the node, and its record. */
 export interface FencingContext extends ArchivingNode {
+  /** The cluster version. */
+  readonly mark: { readonly version: number };
   readonly record: FencingRecord;
   readonly archives: ArchiveAdmin;
   /** Aborted when the node stops. */

@@ -13,6 +13,7 @@ import {
   getPromotion,
   listSegments,
   type ObjectStore,
+  type PromotionRecord,
   wrapStore,
 } from "../../../storage/mod.ts";
 import {
@@ -65,6 +66,8 @@ export class PromotionWatch {
   readonly #startedAt: number;
   #running: Promise<void> | undefined;
   #finding: UndecidedPromotion | undefined;
+  /** By timeline, the number of the last record that a check has passed over. */
+  readonly #passedNumbers = new Map<string, number>();
   /** The start of the running check, or the last response of the archive since. */
   #silentSinceMs = 0;
   /** True if the last read took longer than a check should. */
@@ -95,6 +98,14 @@ export class PromotionWatch {
       timelinesOf(archive).includes(timeline);
     if (!isOwn || number <= this.#decidedCount(timeline)) this.#finding = undefined;
     return this.#finding;
+  }
+
+  /** The records that do not concern this cluster, until it has committed that. They may become unreadable later. */
+  get passed(): readonly Pick<FoundPromotion, "timeline" | "number">[] {
+    return [...this.#passedNumbers].map(([timeline, number]) => ({ timeline, number }))
+      .filter(({ timeline, number }) =>
+        this.#watched.includes(timeline) && number > this.#decidedCount(timeline)
+      );
   }
 
   /** True while a record has no decision, and this node would fence the cluster. */
@@ -229,9 +240,12 @@ export class PromotionWatch {
     }
     this.#watched = timelines;
     for (const timeline of timelines) {
-      const number = this.#decidedCount(timeline) + 1;
-      const record = await getPromotion(store, { timeline, number });
-      if (record !== undefined) return await this.#investigate({ ...record, target, number });
+      for (let number = this.#decidedCount(timeline) + 1;; number++) {
+        const record = await getPromotion(store, { timeline, number });
+        if (record === undefined) break;
+        if (this.#concerns(record)) return await this.#investigate({ ...record, target, number });
+        this.#passedNumbers.set(timeline, number);
+      }
     }
     // An unmounted directory has no records either.
     await requireArchive(store, target, knownPast);
@@ -239,6 +253,20 @@ export class PromotionWatch {
     const isCurrent = elapsedMs() < checkMsMax || this.#isSlow;
     if (this.#node.wasSuspended()) this.noteOutage();
     if (isCurrent) this.#history.noteCheck(clock.monotonicMs(), clock.wallMicros() / 1_000);
+  }
+
+  /** Tells whether a record needs a decision. A takeover may leave records for several timelines of one cluster. */
+  #concerns({ writerId, successorId, promotedAt }: PromotionRecord): boolean {
+    const { identity, mark, record } = this.#node;
+    // Release 0.6.0 decides on every record.
+    if (mark.version < 20) return true;
+    const last = record.state.fencing?.failover;
+    const isDecided = promotedAt > 0 && last?.promotedAt === promotedAt &&
+      last.successorId === successorId;
+    // A later recovery replaces an earlier one. An empty ID stands for a timeline whose record was unreadable.
+    const isForOther = writerId !== undefined && writerId !== identity.clusterId &&
+      (writerId !== "" || successorId === identity.clusterId);
+    return !isDecided && !isForOther;
   }
 
   /** Sets {@linkcode finding} at once, which holds back writes, and completes it with the evidence. */
@@ -256,7 +284,9 @@ export class PromotionWatch {
     const above = Math.round(now.versionNow - (now.nowMs - time.from) * 1_000);
     // Counting back across a suspension dates the promotion too early, by up to this much.
     const errorMs = this.#history.uncountedMs(time.from, now.nowMs, clock.wallMicros() / 1_000);
-    let keptArchiving = this.#history.covers({ from: time.from, to: time.to + errorMs });
+    // A copy cannot tell a lost original from one that is cut off, so it never stops one that was running.
+    const isTrial = promotion.isFromCopy === true && this.#startedAt <= promotedAt;
+    let keptArchiving = isTrial || this.#history.covers({ from: time.from, to: time.to + errorMs });
     try {
       const isUnreadable = promotedAt === 0;
       const wasWatching = !isFirstCheck && above + errorMs * 1_000 >= this.#startedAt;

@@ -5,15 +5,18 @@
  * @module
  */
 import {
-  creationSecondOf,
+  deleteProbe,
   getTimelineRecord,
   Lineage,
   type ListedTimeline,
   type ObjectStore,
+  putProbe,
   startOf,
   timelineNames,
   type TimelineParent,
 } from "../../../storage/mod.ts";
+import { pause } from "../../../sharding/backup/mod.ts";
+import { firstUseOf, overlapMicrosMax } from "../standby/relatives.ts";
 import { laterEnd } from "../standby/timeline_end.ts";
 import type { FencingContext } from "./fencing_record.ts";
 
@@ -33,8 +36,9 @@ export interface TimelineWriter extends OtherPrimary {
 
 /** An idle primary archives once a minute, and a listing may be a minute old. */
 const silenceMsMax = 150_000;
-/** A cluster's last uploads to its previous timeline may end this long after the start of the next. */
-const overlapMicrosMax = 30_000_000;
+/** A copy probes its rivals only while it is this new, and waits this long for their answers. */
+const newCopyMicros = 120_000_000;
+const probeMs = 10_000;
 
 /** Remembers the timelines of one archive, and when each last grew. */
 export class SplitBrainWatch {
@@ -58,7 +62,8 @@ export class SplitBrainWatch {
 
   /** Updates {@linkcode writers}. @param parent The promotion of this cluster, if any. @throws {ArchiveError} */
   async survey(parent: TimelineParent | undefined): Promise<void> {
-    const { identity, machine: { state: { archives, recoveredVersion = 0 } } } = this.#config;
+    const { identity, replica, machine } = this.#config;
+    const { archives, recoveredVersion = 0 } = machine.state;
     await this.#readRecords();
     // A promoted cluster need not write to the archive that it followed.
     const own = this.#records.find(({ name }) => archives.some(({ past }) => past === name)) ??
@@ -66,7 +71,9 @@ export class SplitBrainWatch {
     if (own === undefined) return;
     const ownStart = Math.max(firstUseOf(own), recoveredVersion);
     const writers = new Map<string, TimelineWriter>();
-    for (const other of new Lineage(this.#records).rivalsOf(own)) {
+    const lineage = new Lineage(this.#records);
+    const isNewCopy = lineage.isCopy(own) && replica.versionNow - ownStart < newCopyMicros;
+    for (const other of lineage.rivalsOf(own)) {
       const { name } = other;
       const hasOwnId = other.clusterId === identity.clusterId;
       if (hasOwnId && (own.name === "" || startOf(other) < (parent?.promotedAt ?? 0))) continue;
@@ -74,6 +81,8 @@ export class SplitBrainWatch {
       // A cluster writes only to its newest timeline.
       if (writers.has(clusterId)) continue;
       const since = Math.max(ownStart, startOf(other)) + (hasOwnId ? overlapMicrosMax : 0);
+      // Without an answer, an idle original archives within a minute anyway.
+      if (isNewCopy && !this.#ends.has(name)) this.#probe(name).catch(() => {});
       const isLive = await this.#isLive(name, since);
       writers.set(clusterId, { clusterId, name: `the cluster of timeline ${name}`, isLive });
     }
@@ -93,6 +102,13 @@ export class SplitBrainWatch {
     this.#records = records.sort((left, right) => startOf(right) - startOf(left));
   }
 
+  /** Makes an idle original show that it runs beside this copy, so that no takeover from the copy fences it. */
+  async #probe(timeline: string): Promise<void> {
+    await putProbe(this.#store, timeline);
+    await pause(probeMs, this.#config);
+    await deleteProbe(this.#store, timeline);
+  }
+
   async #isLive(timeline: string, since: number): Promise<boolean> {
     const { clock, replica } = this.#config;
     let known = this.#ends.get(timeline);
@@ -106,9 +122,4 @@ export class SplitBrainWatch {
     }
     return known.end > since && clock.monotonicMs() - known.grownAtMs < silenceMsMax;
   }
-}
-
-/** The log of an idle cluster may begin at its last write, long before the timeline was created. */
-function firstUseOf(record: ListedTimeline): number {
-  return Math.max(startOf(record), creationSecondOf(record.name) || 0);
 }

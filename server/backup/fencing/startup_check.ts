@@ -1,6 +1,7 @@
 /**
  * The first check for promotion records after a node starts. Writes wait for it, but only for a bounded time once the
- * node has caught up. A node that is not configured with an archive waits for the check of one that is.
+ * node has caught up. A node that is not configured with an archive waits for the check of one that is. After
+ * a forced recovery, writes also wait briefly for the records that fence the old cluster.
  *
  * @module
  */
@@ -13,6 +14,8 @@ import { checkMsMax, type PromotionWatch } from "./promotion_watch.ts";
 /** Dependencies of a {@linkcode StartupCheck}. */
 export interface StartupCheckConfig extends FencingContext {
   readonly watches: ArchiveWatches;
+  /** Further work for which writes wait. It must limit its own time. */
+  afterCheck?(): Promise<void>;
 }
 
 /** The archives to check, and the state of the caller, which has caught up. On the wire. */
@@ -74,6 +77,7 @@ export class StartupCheck {
   async #run(): Promise<void> {
     await this.#refresh();
     await Promise.all([this.#check(this.#config.watches.current()), this.#awaitPeers()]);
+    await this.#config.afterCheck?.();
     this.#isDone = true;
   }
 

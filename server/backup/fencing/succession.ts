@@ -1,8 +1,8 @@
 /**
  * A data node's dealings with the other clusters in its archives:
  *
- *  - On a promoted cluster, it writes the promotion record that fences the old primary, and retries until the
- *    archive has it.
+ *  - On a promoted or recovered cluster, it writes the records that fence the old primary and its other relatives
+ *    (`standby/relatives.ts`), and retries until the archive has them.
  *  - It reports another cluster that continues the same history, for as long as both accept writes.
  *  - It reports the backups of a cluster that this one may have replaced by accident.
  *
@@ -12,32 +12,51 @@ import { errorText, type JobState, withTimeLimit } from "../../../storage/env/mo
 import {
   ArchiveError,
   getPromotion,
+  getTimelineRecord,
+  type ListedTimeline,
+  listTimelineRecords,
+  type ObjectStore,
   type PromotionRecord,
   putPromotion,
   type TimelineParent,
 } from "../../../storage/mod.ts";
 import {
+  type ArchiveState,
   type Failover,
   memberOfId,
+  pause,
   sourceTimeline,
   timelinesOf,
 } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { withCallTimeout } from "../abortable_store.ts";
+import { fenceRelatives, firstUseOf, type Takeover } from "../standby/relatives.ts";
+import { writtenEnd } from "../standby/timeline_end.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import { checkMsMax } from "./promotion_watch.ts";
 import { type OtherPrimary, SplitBrainWatch } from "./split_brain_watch.ts";
+
+/** An attempt to record a forced recovery. It stands for as long as the cluster is known to write the same timeline. */
+interface RecoveryAttempt {
+  readonly timeline: string | undefined;
+  readonly failure: string | undefined;
+}
 
 /** An old primary is most likely to show itself soon after it was replaced, so polls are more frequent then. */
 const recentMicros = 300_000_000;
 const recentPeriodMs = 2_000;
 const periodMs = 30_000;
+const pollMs = 20;
+/** The time from a forced recovery to the first attempt to record it. */
+const justRecoveredMicros = 10_000_000;
 
-/** Records a promotion, and looks for other primaries. */
+/** Records a takeover, and looks for other primaries. */
 export class Succession {
   readonly #config: FencingContext;
   /** This node's last attempt to record the promotion from a timeline. */
   #recording: { readonly timeline: string; readonly failure?: string } | undefined;
+  /** This node's last attempt to record a forced recovery, by archive. */
+  readonly #recoveries = new Map<string, RecoveryAttempt>();
   #polling: Promise<void> | undefined;
   #polledAtMs = -Infinity;
   /** The watches by URL. They are valid for as long as the cluster writes the same timelines. */
@@ -49,11 +68,12 @@ export class Succession {
     this.#config = config;
   }
 
-  /** A failure while the archive lacks the record of this cluster's failover. */
+  /** A failure while the archive lacks the records of this cluster's takeover. */
   get job(): JobState | undefined {
-    if (!this.#isRecorder || this.#unrecordedTimeline === undefined) return undefined;
+    const [unrecorded] = this.#unrecorded;
+    if (!this.#isRecorder || unrecorded === undefined) return undefined;
     const failure = "the old primary cannot be fenced. If it is gone for good, run " +
-      `\`ankylo fencing dismiss\`. ${this.#recording?.failure}`;
+      `\`ankylo fencing dismiss\`. ${unrecorded.failure}`;
     return { failure };
   }
 
@@ -107,6 +127,19 @@ export class Succession {
     }
   }
 
+  /** Tries to record a forced recovery before the cluster accepts writes. Polls repeat what fails. */
+  async announceRecovery(): Promise<void> {
+    const { clock, identity, machine, signal } = this.#config;
+    const announce = async (): Promise<void> => {
+      // The recovery reaches the meta state only after the node has started.
+      while (machine.state.clusterId !== identity.clusterId && !signal.aborted) {
+        await pause(pollMs, { clock, signal });
+      }
+      if (this.#isRecent(machine.state.recoveredVersion ?? 0)) await this.#recordRecoveries();
+    };
+    await withTimeLimit(announce(), { clock, limitMs: checkMsMax });
+  }
+
   /** Starts a poll of the archives if one is due. */
   tick(): void {
     const { clock, replica, record } = this.#config;
@@ -120,9 +153,8 @@ export class Succession {
   /** Returns what an operator can dismiss: the IDs of other clusters, and a timeline whose primary is not fenced. */
   async reportedIds(): Promise<readonly string[]> {
     if (this.rivals.length === 0) await this.#poll({ mayRecord: true });
-    return [...this.rivals, ...this.otherClusters].map(({ clusterId }) => clusterId).concat(
-      this.#unrecordedTimeline ?? [],
-    );
+    return [...this.rivals, ...this.otherClusters].map(({ clusterId }) => clusterId)
+      .concat(this.#unrecorded.map(({ id }) => id));
   }
 
   get #watches(): Map<string, SplitBrainWatch> {
@@ -142,6 +174,11 @@ export class Succession {
     return Math.max(this.#parent?.promotedAt ?? 0, this.#failover?.promotedAt ?? 0, ...starts);
   }
 
+  /** Tells whether a forced recovery at a version has only just happened. */
+  #isRecent(version: number): boolean {
+    return this.#config.replica.versionNow - version < justRecoveredMicros;
+  }
+
   /** The leader of the first shard writes the record. */
   get #isRecorder(): boolean {
     return this.#config.shards().at(0)?.group.isLeader === true;
@@ -155,13 +192,21 @@ export class Succession {
     return this.#config.record.state.standby?.from ?? "";
   }
 
-  /** The timeline that this cluster has left by a failover, if recording that has failed and was not dismissed. */
-  get #unrecordedTimeline(): string | undefined {
-    const { timeline, failure } = this.#recording ?? {};
-    const parent = this.#parent;
-    const isUnrecorded = parent?.cause === "failover" && parent.timeline === timeline &&
-      failure !== undefined && !this.#dismissedIds.includes(timeline);
-    return isUnrecorded ? timeline : undefined;
+  /** The takeovers whose recording has failed, each with the ID under which an operator can dismiss it. */
+  get #unrecorded(): readonly { readonly id: string; readonly failure: string }[] {
+    const { machine: { state: { archives, formerClusterIds = [] } }, record: { role } } =
+      this.#config;
+    const [recording, parent] = [this.#recording, this.#parent];
+    // A switchover has stopped its primary, and has warned if the standby cannot write records.
+    const isFailover = parent?.cause === "failover" && parent.timeline === recording?.timeline;
+    const attempts = archives.map(({ target }) => ({
+      id: `recovery of ${formerClusterIds.at(-1)}`,
+      failure: role.ownsTimeline ? this.#recoveries.get(target)?.failure : undefined,
+    }));
+    if (isFailover) attempts.unshift({ id: parent.timeline, failure: recording?.failure });
+    return attempts.flatMap(({ id, failure }) =>
+      failure === undefined || this.#dismissedIds.includes(id) ? [] : { id, failure }
+    );
   }
 
   /** Writes a missing record, and looks for other primaries. Never rejects. */
@@ -177,6 +222,7 @@ export class Succession {
         this.#recording = { timeline, failure };
       }
     }
+    if (mayRecord) await this.#recordRecoveries();
     await this.#survey();
     const others = this.rivals.map(({ name }) => name).join(", ");
     if (others !== this.#reported && others !== "") logger.log("warn", "split_brain", { others });
@@ -200,22 +246,85 @@ export class Succession {
     return isCurrent ? failover : undefined;
   }
 
-  /** Writes the promotion record unless it exists. Returns the records of other standbys of the same timeline. */
+  /** What each record says of this cluster. */
+  get #announcement(): Pick<PromotionRecord, "successor" | "recordedAt"> {
+    const { identity, machine, replica } = this.#config;
+    const successor = memberOfId(machine.state, identity.nodeId)?.apiUrl || identity.nodeName;
+    return { successor, recordedAt: replica.versionNow };
+  }
+
+  /** Writes the records of a promotion unless they exist. Returns those of other standbys of the same timeline. */
   async #record(parent: TimelineParent): Promise<readonly PromotionRecord[]> {
-    const { storeOf, clock, identity, machine, replica } = this.#config;
+    const { storeOf, clock, identity: { clusterId: successorId }, machine } = this.#config;
     const { timeline, version, promotedAt, cause, switchoverId = 0 } = parent;
-    const target = this.#followedUrl;
-    const store = withCallTimeout(storeOf(target), clock);
-    await requireArchive(store, target, timeline).catch(async (error) => {
-      // Records outlive their timeline, and prove just as well that the archive is mounted.
-      if (await getPromotion(store, { timeline, number: 1 }) === undefined) throw error;
+    const { formerClusterIds: formerIds, standby } = machine.state;
+    const announcement = { ...this.#announcement, ...cause === "switchover" && { switchoverId } };
+    const recordIn = async (target: string): Promise<readonly PromotionRecord[]> => {
+      const store = withCallTimeout(storeOf(target), clock);
+      await requireArchive(store, target, timeline).catch(async (error) => {
+        // Records outlive their timeline, and prove just as well that the archive is mounted.
+        if (await getPromotion(store, { timeline, number: 1 }) === undefined) throw error;
+      });
+      const record = { timeline, version, promotedAt, successorId, ...announcement };
+      const others = await putPromotion(store, record, formerIds);
+      const takeover: Takeover = {
+        kind: "promotion",
+        timeline,
+        version,
+        at: promotedAt,
+        successorId,
+      };
+      await fenceRelatives(store, { takeover, announcement, formerIds });
+      return others;
+    };
+    const others = await recordIn(this.#followedUrl);
+    // The primary may still use the archive from which the standby has moved. That one may also be gone for good.
+    if (standby?.lastMove !== undefined) recordIn(standby.lastMove.from).catch(() => {});
+    return others;
+  }
+
+  /** Writes the missing records of this cluster's forced recovery, in each archive that this node has. Never rejects. */
+  async #recordRecoveries(): Promise<void> {
+    const { archives, clock, storeOf, confirmUnfenced, mark } = this.#config;
+    const { machine: { state }, record: { role } } = this.#config;
+    if (state.formerClusterIds === undefined || !role.ownsTimeline || mark.version < 20) return;
+    await Promise.all(state.archives.map(async (archive) => {
+      const { target, knownPast: timeline } = archive;
+      const last = this.#recoveries.get(target);
+      const isRecorded = last !== undefined && last.timeline === timeline && !last.failure;
+      if (isRecorded || !archives.targets().some((one) => one.target === target)) return;
+      // A cluster that was replaced before its recovery takes nothing over.
+      const failure = await confirmUnfenced(target)
+        .then(() => this.#recordRecovery(withCallTimeout(storeOf(target), clock), archive))
+        .then(() => undefined, errorText);
+      this.#recoveries.set(target, { timeline, failure });
+    }));
+  }
+
+  async #recordRecovery(store: ObjectStore, archive: ArchiveState): Promise<void> {
+    const { identity: { clusterId: successorId }, machine: { state } } = this.#config;
+    // A listing may omit a new record.
+    const own = await Promise.all(timelinesOf(archive).map((one) => getTimelineRecord(store, one)));
+    const records = [...own, ...await listTimelineRecords(store, { isLenient: true })]
+      .filter((record) => record !== undefined);
+    const recordOf = (name?: string): ListedTimeline | undefined =>
+      records.find((record) => record.name === name);
+    const first = records.findLast(({ clusterId }) => clusterId === successorId);
+    const replaced = first === undefined
+      ? timelinesOf(archive).map(recordOf).find((record) => record !== undefined)
+      : recordOf(first.origin);
+    // The archive may be new to the cluster, or the recovery so old that its timelines have expired.
+    if (replaced === undefined || state.recoveredVersion === undefined) return;
+    // Giving up nodes raises the recovered version again.
+    const position = Math.min(state.recoveredVersion, first ? firstUseOf(first) + 1e6 : Infinity);
+    // All that the old cluster has archived by now precedes the recovery, even if its clock was ahead.
+    const at = this.#isRecent(position)
+      ? await writtenEnd(store, { past: replaced.name, position })
+      : position;
+    await fenceRelatives(store, {
+      takeover: { kind: "recovery", timeline: replaced.name, version: 0, at, successorId },
+      ...{ announcement: this.#announcement, formerIds: [] },
     });
-    return await putPromotion(store, {
-      ...{ timeline, version, promotedAt, successorId: identity.clusterId },
-      successor: memberOfId(machine.state, identity.nodeId)?.apiUrl || identity.nodeName,
-      recordedAt: replica.versionNow,
-      ...cause === "switchover" && { switchoverId },
-    }, machine.state.formerClusterIds);
   }
 
   async #survey(): Promise<void> {

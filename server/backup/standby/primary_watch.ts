@@ -3,6 +3,7 @@
  *
  * The standby asks the primary for a segment (`storage/archive/primary_probe.ts`), and watches the archive for ten
  * seconds. The primary is alive if the followed timeline grows, or one that continues it. No clocks are compared.
+ * Other relatives that have archived recently, such as a restored primary, are asked too.
  *
  * A primary cannot be asked if it runs a release before 0.7.0, or if the standby may not write to the archive. An idle
  * one shows itself only once a minute then, so it also counts as alive while its last segment is recent.
@@ -36,7 +37,7 @@ interface Sighting extends TimelinePosition {
 const silenceMs = 10_000;
 const pollMs = 500;
 /** An idle primary archives once a minute, and its upload takes some time. */
-const idleSilenceMs = 75_000;
+export const idleSilenceMs = 75_000;
 /** The CLI checks a promotion just before it requests it. The request need not watch again. */
 const reuseMs = 2_000;
 
@@ -56,19 +57,26 @@ export class PrimaryWatch {
    * Returns the end of the followed timeline, or the refusal if a primary is or may be alive.
    *
    * @param check.end The end of the archive, as found by a check that began at `startMs`.
+   * @param check.others The ends of further timelines that must be silent.
    */
   async watch(
     archive: ObjectStore,
-    check: { readonly replayed: TimelinePosition; readonly end: number; readonly startMs: number },
+    check: {
+      readonly replayed: TimelinePosition;
+      readonly end: number;
+      readonly startMs: number;
+      readonly others: readonly TimelinePosition[];
+    },
   ): Promise<number | Refusal> {
-    const { replayed, end, startMs } = check;
+    const { replayed, end, startMs, others } = check;
     const last = this.#silence;
     const isCurrent = last?.past === replayed.past && last.position >= end &&
-      startMs - last.atMs < reuseMs;
+      startMs - last.atMs < reuseMs &&
+      others.every((other) => this.#ends.some((seen) => isSameEnd(seen, other)));
     if (isCurrent) return last.position;
     this.#silence = undefined;
     try {
-      const found = await this.#watch(withCallTimeout(archive, this.#clock), replayed);
+      const found = await this.#watch(withCallTimeout(archive, this.#clock), { replayed, others });
       if (typeof found !== "number") return found;
       const position = Math.max(found, end);
       this.#silence = { past: replayed.past, position, atMs: this.#clock.monotonicMs() };
@@ -81,11 +89,15 @@ export class PrimaryWatch {
     }
   }
 
-  async #watch(store: ObjectStore, replayed: TimelinePosition): Promise<number | Refusal> {
+  async #watch(
+    store: ObjectStore,
+    { replayed, others }: { replayed: TimelinePosition; others: readonly TimelinePosition[] },
+  ): Promise<number | Refusal> {
     const clock = this.#clock;
-    const ends = this.#ends = (await retried(() => timelineEnds(store, replayed))).map((end) =>
-      this.#ends.find(({ past, position }) => past === end.past && position === end.position) ??
-        { ...end, atMs: clock.monotonicMs() }
+    const found = await retried(() => timelineEnds(store, replayed));
+    found.push(...others.filter((other) => !found.some(({ past }) => past === other.past)));
+    const ends = this.#ends = found.map((end) =>
+      this.#ends.find((seen) => isSameEnd(seen, end)) ?? { ...end, atMs: clock.monotonicMs() }
     );
     const asked: string[] = [];
     try {
@@ -140,6 +152,10 @@ async function timelineEnds(
   return await Promise.all(
     [known, ...later].map(async (one) => ({ ...one, position: await writtenEnd(store, one) })),
   );
+}
+
+function isSameEnd(left: TimelinePosition, right: TimelinePosition): boolean {
+  return left.past === right.past && left.position === right.position;
 }
 
 /** Puts a probe. Returns false if the timeline's archiver would not answer it. */

@@ -20,10 +20,19 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { versionOfWallTime } from "../restore/archived_offsets.ts";
+import {
+  type FencingPlan,
+  noFencing,
+  planFencing,
+  type SurveyedRelative,
+  surveyRelatives,
+  unfencedRefusal,
+} from "./fencing_plan.ts";
 import { type Assessment, assessPromotion, refusalOf } from "./promotion_check.ts";
-import { describeEffects, noNotices, type Notices } from "./promotion_notices.ts";
+import { describeArchives, describeFencing, noNotices, type Notices } from "./promotion_notices.ts";
 import { replayPosition } from "./shard_imports.ts";
 import type { StandbyNode } from "./standby_node.ts";
+import type { TimelinePosition } from "./timeline_end.ts";
 
 /** The options of a promotion. */
 export interface PromotionOptions {
@@ -34,7 +43,7 @@ export interface PromotionOptions {
     readonly isTime?: boolean;
     readonly mayBeCommitTime?: boolean;
   };
-  /** Accepts the loss of archived writes, and a primary that is alive. */
+  /** Accepts the loss of archived writes, a primary that is alive, and clusters that are not fenced. */
   readonly force?: boolean;
   /** Leaves no trace in the archive, so that the primary and its other standbys are not affected. */
   readonly rehearsal?: boolean;
@@ -50,6 +59,7 @@ export interface PromotionPlan extends Assessment, Notices {
   /** Descriptions of all writes that the promotion would omit. */
   readonly leftBehind: readonly string[];
   readonly refusal: Refusal | undefined;
+  readonly fencing: FencingPlan;
   /** Where the timeline ended while its primary was silent. Undefined if the primary was not watched. */
   readonly silentAt?: number;
 }
@@ -61,6 +71,9 @@ export type PromotionOutcome = AdminOutcome & {
 
 /** The directory for a promotion check. Cleanup removes only the names that `own_files.ts` lists. */
 const scratchFolder = "drill";
+const surveyMsMax = 15_000;
+/** A forced promotion may have to do without the archive. */
+const forcedSurveyMsMax = 5_000;
 const notStarted: Refusal = {
   code: "no_standby",
   reason: "The standby has not started following its archive: ankylo standby shows why",
@@ -86,12 +99,10 @@ export async function planPromotion(
   request: PromotionOptions & Deadline,
 ): Promise<PromotionPlan | Refusal> {
   await node.config.control.refreshAccess(request);
-  const [plan, { effects, warnings }] = await Promise.all([
-    checkPromotion(node, request),
-    request.rehearsal ? noNotices : describeEffects(node),
-  ]);
-  if ("code" in plan || plan.refusal !== undefined) return plan;
-  return { ...plan, effects, warnings };
+  const plan = await checkPromotion(node, request);
+  if ("code" in plan || plan.refusal === undefined) return plan;
+  // The warnings name the permission that the standby lacks.
+  return { ...plan, effects: [], warnings: plan.refusal.code === "unfenced" ? plan.warnings : [] };
 }
 
 /** Checks a promotion and requests it. A repeated request joins the promotion that has begun. */
@@ -107,7 +118,8 @@ export async function requestPromotion(
   if (state?.isEnding || state?.end !== undefined) return joinPromotion(state, request);
   if ("code" in plan) return refusedBy(plan);
   if (plan.refusal !== undefined) return refusedBy(plan.refusal);
-  const { target, reaches, warnings, silentAt } = plan;
+  const { target, reaches, silentAt } = plan;
+  const warnings = plan.fencing.unfenced.map(({ detail }) => detail);
   const stored: PromotionRequest = {
     ...{ number, target, reaches, isForced, warnings },
     ...silentAt !== undefined && { silentAt },
@@ -138,7 +150,7 @@ function joinPromotion(
   return refusedBy(end === undefined ? beingPromoted : notStandby);
 }
 
-/** Returns the plan without its effects, or a refusal if the request cannot be checked at all. */
+/** Returns the plan, or a refusal if the request cannot be checked at all. */
 async function checkPromotion(
   node: StandbyNode,
   { to, force: isForced = false, rehearsal, deadlineMs }: PromotionOptions & Deadline,
@@ -151,27 +163,70 @@ async function checkPromotion(
   const target = await resolveReplayTarget(node, standby, to);
   if (typeof target === "object") return target;
   const store = node.storeOf(standby.from);
+  const replacesPrimary = standby.until === undefined && !rehearsal;
+  const limitMs = isForced ? forcedSurveyMsMax : surveyMsMax;
   const directory = `${config.directory}/${scratchFolder}`;
-  const assessment = await node.scratchLock.run(() => {
+  const assessing = node.scratchLock.run(() => {
     const scratch = openScratch({ disk, directory });
     return assessPromotion({ store, scratch, clock, standby, replayed, target, node })
       .finally(() => removeFolder({ disk, clock, directory }));
   });
+  const [assessment, archives, relatives] = await Promise.all([
+    assessing,
+    replacesPrimary ? describeArchives(node) : undefined,
+    replacesPrimary ? surveyRelatives(node, { store, limitMs }).catch(asResult) : [],
+  ]);
   const { archiveEnd, losses, skipped } = assessment;
   const leftBehind = [...losses.map(({ reason }) => reason), ...skipped];
   const refusal = refusalOf(assessment, { replayed, target, isForced });
   const { position } = replayed;
-  const plan = { ...assessment, ...noNotices, position, target, leftBehind, refusal };
-  const replacesPrimary = standby.until === undefined && !rehearsal;
+  const fencing = noFencing;
+  const plan = { ...assessment, ...noNotices, position, target, leftBehind, refusal, fencing };
   const isImpossible = refusalOf(assessment, { replayed, target, isForced: true }) !== undefined;
-  if (!replacesPrimary || isForced || isImpossible || archiveEnd === undefined) return plan;
-  const check = { replayed: { past: standby.past, position }, end: archiveEnd, startMs };
-  const found = await node.primaryWatch.watch(store, check);
-  if (typeof found === "number") return { ...plan, silentAt: found };
-  if (refusal === undefined) return { ...plan, refusal: found };
-  // `--force` overrides both, so the operator must hear of both.
-  const code = found.code === "primary_alive" ? found.code : refusal.code;
-  return { ...plan, refusal: { code, reason: `${found.reason}. ${refusal.reason}` } };
+  if (archives === undefined || isImpossible) return plan;
+  const known = relatives instanceof ArchiveError ? [] : relatives;
+  const check = { replayed: { past: standby.past, position }, startMs, others: recentEnds(known) };
+  const found = isForced || archiveEnd === undefined
+    ? undefined
+    : await node.primaryWatch.watch(store, { ...check, end: archiveEnd });
+  const facts = { canRecord: archives.canFence, areSilent: typeof found === "number" };
+  const planned = planFencing(known, { ...facts, followed: standby.past });
+  const notices = describeFencing(planned, standby.past);
+  const doubts = relatives instanceof ArchiveError
+    ? [`it is unknown which clusters are fenced (${relatives.message})`]
+    : notices.warnings;
+  const isAccepted = isForced || doubts.length === 0 || archiveEnd === undefined;
+  return {
+    ...plan,
+    fencing: planned,
+    effects: [...notices.effects, ...archives.effects],
+    warnings: [...doubts, ...archives.warnings],
+    silentAt: typeof found === "number" ? found : undefined,
+    refusal: combined([
+      typeof found === "object" ? found : undefined,
+      refusal,
+      isAccepted ? undefined : unfencedRefusal(doubts),
+    ]),
+  };
+}
+
+/** Returns the ends of the relatives that a probe must show to be silent. */
+function recentEnds(relatives: readonly SurveyedRelative[]): TimelinePosition[] {
+  return relatives.filter(({ mayRun, isSpared }) => mayRun && !isSpared)
+    .map(({ record, end }) => ({ past: record.name, position: end }));
+}
+
+/** Joins refusals. `--force` overrides them all, so the operator must hear of all. */
+function combined(found: readonly (Refusal | undefined)[]): Refusal | undefined {
+  const refusals = found.filter((refusal) => refusal !== undefined);
+  // A watch that has failed says less than the reason that follows it.
+  const main = refusals.find(({ code }) => code === "primary_alive") ?? found[1] ?? refusals.at(0);
+  return main && { code: main.code, reason: refusals.map(({ reason }) => reason).join(". ") };
+}
+
+function asResult(error: unknown): ArchiveError {
+  if (error instanceof ArchiveError) return error;
+  throw error;
 }
 
 async function resolveReplayTarget(

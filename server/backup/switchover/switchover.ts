@@ -7,7 +7,7 @@
  * @module
  */
 import { type Deadline, withTimeLimit } from "../../../storage/env/mod.ts";
-import { hasLinks } from "../../../storage/mod.ts";
+import { ArchiveError, hasLinks } from "../../../storage/mod.ts";
 import {
   answerMsMax,
   type ArchiveState,
@@ -27,6 +27,7 @@ import {
   type WriteFence,
 } from "../../../sharding/backup/mod.ts";
 import type { ArchiveAdmin } from "../archiving/archives.ts";
+import { planFencing, type SurveyedRelative, surveyRelatives } from "../standby/fencing_plan.ts";
 import { catchUp } from "../standby/shard_imports.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 import { withCallTimeout } from "../abortable_store.ts";
@@ -202,9 +203,31 @@ export class Switchover implements SwitchoverPeer {
     options: Deadline,
   ): Promise<SwitchoverStatus["readiness"]> {
     const { readiness, hasOwnArchive } = this.#config;
-    const { canArchive, failures, warnings } = await readiness.check({ ...options, follow });
-    if (canArchive || !hasOwnArchive) return { failures, warnings };
+    const [{ canArchive, canFence, failures, warnings }, relatives] = await Promise.all([
+      readiness.check({ ...options, follow }),
+      follow === undefined ? this.#otherRelatives(options) : [],
+    ]);
+    const facts = { followed: "", canRecord: canFence, areSilent: false };
+    const unfenced = typeof relatives === "string"
+      ? [`it is unknown which other clusters are fenced (${relatives})`]
+      : planFencing(relatives, facts).unfenced.map(({ detail }) => detail);
+    if (canArchive || !hasOwnArchive) return { failures, warnings, unfenced };
     throw new SwitchoverError("cannot_archive", `Permissions are missing: ${failures.join(". ")}`);
+  }
+
+  /** Returns the standby's relatives other than its primary, or the reason why they are unknown. */
+  async #otherRelatives({ deadlineMs }: Deadline): Promise<readonly SurveyedRelative[] | string> {
+    const replay = replayOf(this.#state);
+    if (replay === undefined) return [];
+    const limitMs = Math.max(0, deadlineMs - answerMsMax - this.#config.clock.monotonicMs());
+    const request = { store: this.#node.storeOf(replay.from), limitMs };
+    try {
+      const relatives = await surveyRelatives(this.#node, request);
+      return relatives.filter(({ record }) => record.name !== replay.past);
+    } catch (error) {
+      if (error instanceof ArchiveError) return error.message;
+      throw error;
+    }
   }
 
   #checkPrimary(): void {

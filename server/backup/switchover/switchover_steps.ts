@@ -85,7 +85,12 @@ export interface SwitchoverStatus {
   /** The response to `commit`: the primary has issued no higher version. */
   readonly versionCeiling: number | null;
   /** The response to `probe`, and otherwise null. */
-  readonly readiness: Readonly<Record<"failures" | "warnings", readonly string[]>> | null;
+  readonly readiness:
+    | Readonly<Record<"failures" | "warnings", readonly string[]>> & {
+      /** A sentence for each related cluster that the switchover would not fence. Absent before release 0.7.0. */
+      readonly unfenced?: readonly string[];
+    }
+    | null;
   readonly isRehearsal: boolean;
 }
 

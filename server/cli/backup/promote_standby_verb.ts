@@ -29,7 +29,10 @@ export function definePromoteStandby(command: Command, io: CliIo): void {
       "replay up to this time or versionstamp, or `latest`, despite a delay or a pause",
       (text: string) => text === "latest" ? text : moment(text),
     )
-    .option("--force", "promote even if the primary is alive, or archived writes are left behind")
+    .option(
+      "--force",
+      "promote even if the primary is alive, a cluster cannot be fenced, or archived writes are left behind",
+    )
     .option(
       "--rehearsal",
       "promote a spare standby as a test: it never archives, and the primary is not affected",

@@ -44,7 +44,10 @@ export function defineSwitchover(command: Command, io: CliIo): void {
     .option("--yes", "do not ask for confirmation")
     .addOption(new Option("--dry-run", "only check both clusters").conflicts("abort"))
     .option("--abort", "make the primary accept writes again, unless the standby is promoted")
-    .option("--force", "abort although the standby is unreachable; it must never run again");
+    .option(
+      "--force",
+      "switch over although a related cluster is not fenced; with --abort, abort although the standby is unreachable, which must never run again",
+    );
   withServer(command, [
     "switchover --url https://primary:4512 --to https://standby:4512",
     "switchover --url https://primary:4512 --abort",
@@ -59,7 +62,7 @@ export function defineSwitchover(command: Command, io: CliIo): void {
 
 async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
   const { to, abort = false, force = false } = options;
-  if (force && !abort) throw usageError("--force requires --abort");
+  if (force && !abort && to === undefined) throw usageError("--force requires --abort or --to");
   const timeoutMs = parseDurationMs(options.timeout) ?? 0;
   if (timeoutMs < timeoutMsMin) throw usageError("--timeout must be at least 1s");
   const clock = new SystemClock();
@@ -69,6 +72,7 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
     primary: peerAt(clientOf(io, options), { clock, title: "primary" }),
     clock,
     timeoutMs,
+    force,
     signal: interruption.signal,
     onProgress: (text) => io.writeError(`${text}\n`),
   });

@@ -89,7 +89,20 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
     await io.write("Repairs at the first start (`ankylo events` then shows the results):\n");
     for (const line of repairs) await io.write(`  ${line}\n`);
   }
-  await io.write(advice(report));
+  await io.write(fencingNotice(report) + advice(report));
+}
+
+/** The command does not open the archive, so it can state only the conditions of a fence. */
+function fencingNotice({ lostMembers, fencingArchives, lackingGroupIds }: RecoverReport): string {
+  if (lostMembers.length === 0 || lackingGroupIds.length > 0) return "";
+  const members = lostMembers.join(", ");
+  if (fencingArchives.length === 0) {
+    return `Not fenced: ${members}. This node knows of no archive, so they accept writes again ` +
+      "if a majority of them returns. Keep them switched off.\n";
+  }
+  return `Not fenced yet: ${members}. Keep them switched off until this node runs with --archive ` +
+    `${fencingArchives.join(" or ")}, and \`ankylo status\` shows no failure of the job fencing. ` +
+    "They then refuse writes whenever they can read that archive.\n";
 }
 
 function advice({ newClusterId, groups, lackingGroupIds: { length } }: RecoverReport): string {

@@ -19,7 +19,7 @@ import type { TypeOf } from "../../wire/schema_types.ts";
 
 const fencingSchema = objectSchema("Fencing", {
   state: described("string", "none, fenced, overridden, or concurrent if it kept archiving"),
-  successor: described("string|null", "URL of the standby that was promoted"),
+  successor: described("string|null", "URL of the promoted standby, or of the recovered node"),
   promotedAt: nullable(time),
   branchedAt: described(nullable(time), "The successor has this cluster's writes up to this time"),
   otherPrimaries: described(listSchema({ type: "string" }), "Clusters that accept writes too"),

@@ -88,6 +88,20 @@ export const checkSchema = objectSchema("PromotionCheck", {
   archivedUpTo: described(nullable(time), "End of the archive; null if it cannot be read"),
   leftBehind: described(listSchema({ type: "string" }), "Writes that would not be replayed"),
   effects: described(listSchema({ type: "string" }), "What it fences, and where it archives"),
+  fencing: objectSchema("PromotionFencing", {
+    fenced: described(
+      listSchema({ type: "string" }),
+      "Timelines whose clusters, if they are down now, refuse writes once they read the archive",
+    ),
+    unfenced: described(
+      listSchema(objectSchema("UnfencedCluster", {
+        timeline: "string",
+        reason: described("string", "running, ran_beside, old_release or unrecordable"),
+        detail: "string",
+      })),
+      "Clusters that may accept writes afterwards; any of them requires `force`",
+    ),
+  }),
   warnings: described(listSchema({ type: "string" }), "Such as backups that would be deleted"),
   refusal: described(
     nullable(objectSchema("PromotionRefusal", { reason: "string", detail: "string" })),
@@ -291,6 +305,7 @@ function checkObject(plan: PromotionPlan) {
     archivedUpTo: timeOrNull(archiveEnd),
     leftBehind,
     effects: plan.effects,
+    fencing: plan.fencing,
     warnings: isVerified ? warnings : [...warnings, unread],
     refusal: refusal === undefined ? null : { reason: refusal.code, detail: refusal.reason },
   };

@@ -111,6 +111,10 @@ const statusFields = {
     nullable(objectSchema("SwitchoverReadiness", {
       failures: listSchema({ type: "string" }),
       warnings: listSchema({ type: "string" }),
+      "unfenced?": described(
+        listSchema({ type: "string" }),
+        "Related clusters that are not fenced",
+      ),
     })),
     "After `probe`, the missing permissions for the next role, and all warnings",
   ),

@@ -106,7 +106,7 @@ export function fencingProblems({ told }: BackgroundFacts): BackgroundProblem[] 
     fencedBy === undefined ? [] : [fencedBy]
   );
   if (successor !== undefined) {
-    const detail = `The cluster refuses writes, because its standby ${successor} was promoted`;
+    const detail = `The cluster refuses writes, because ${successor} has taken over`;
     return [{ code: "fenced", nodes: [], detail }];
   }
   const others = new Set(told.values().flatMap(({ otherPrimaries = [] }) => otherPrimaries));

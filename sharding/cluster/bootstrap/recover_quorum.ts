@@ -99,6 +99,8 @@ export interface RecoverReport {
   readonly newClusterId: string | undefined;
   /** The names of the other members, which are given up. */
   readonly lostMembers: readonly string[];
+  /** The archives through which the recovered node fences them when it starts. Empty if none is known. */
+  readonly fencingArchives: readonly string[];
   readonly groups: readonly GroupStand[];
   /** Groups of new shards that are whole here, and did not serve here yet. */
   readonly newGroupIds: readonly number[];
@@ -177,7 +179,11 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     member.nodeId !== nodeId && member.machine !== nodeName
   )
     .map(({ name }) => name);
-  const report = { nodeName, nodeId, clusterId, lostMembers, groups, newGroupIds, lackingGroupIds };
+  const fencingArchives = state.archives.map(({ target }) => target).sort();
+  const report = {
+    ...{ nodeName, nodeId, clusterId, lostMembers, fencingArchives },
+    ...{ groups, newGroupIds, lackingGroupIds },
+  };
   if (!isConfirmed) return { ...report, newClusterId: undefined };
   if (lackingGroupIds.length > 0) {
     throw new StorageError(

@@ -45,6 +45,8 @@ export type FencingChange =
     readonly promotion: FoundPromotion;
     readonly outcome: Failover["outcome"];
   }
+  /** Passes over the records up to a number, which do not concern this cluster. Known since version 20. */
+  | { readonly step: "pass" } & Pick<FoundPromotion, "timeline" | "number">
   | { readonly step: "override" } & Pick<FoundPromotion, "timeline" | "number">
   | { readonly step: "settle" } & Pick<Failover, "fenceId" | "outcome">
   | { readonly step: "dismiss"; readonly clusterIds: readonly string[] };
@@ -58,6 +60,12 @@ export function withFencing(
   { nextFenceId }: { readonly nextFenceId: number },
 ): { readonly fencing: FencingState; readonly event?: string } {
   const { failover, decidedCounts = {}, dismissedIds = [] } = fencing;
+  const countsWith = (
+    { timeline, number }: Pick<FoundPromotion, "timeline" | "number">,
+  ): Record<string, number> =>
+    Object.fromEntries(
+      Object.entries({ ...decidedCounts, [timeline]: number }).slice(-entryCountMax),
+    );
   switch (change.step) {
     case "decide": {
       const { promotion, outcome } = change;
@@ -67,17 +75,19 @@ export function withFencing(
       const { fenceId = 0, isSettled = true } = outcome === "fenced"
         ? { fenceId: nextFenceId, isSettled: false }
         : failover ?? {};
-      const counts = Object.entries({ ...decidedCounts, [timeline]: number }).slice(-entryCountMax);
       const effect = outcome === "fenced" ? "is fenced" : "accepts writes too";
       return {
         fencing: {
           ...fencing,
           failover: { ...promotion, outcome, fenceId, isSettled },
-          decidedCounts: Object.fromEntries(counts),
+          decidedCounts: countsWith(promotion),
         },
         event: `the standby ${successor} was promoted, and this cluster ${effect}`,
       };
     }
+    case "pass":
+      if (change.number <= (decidedCounts[change.timeline] ?? 0)) return { fencing };
+      return { fencing: { ...fencing, decidedCounts: countsWith(change) } };
     case "override": {
       const isCurrent = failover?.timeline === change.timeline && failover.number === change.number;
       if (!isCurrent || failover.outcome !== "fenced") return { fencing };

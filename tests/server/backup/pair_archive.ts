@@ -34,7 +34,7 @@ export class PairArchive {
   static async begun(): Promise<PairArchive> {
     const pairs = new PairArchive();
     const past = { name: folder.slice(0, -1), beganAt: 1, clusterId: "ab", reason: "new" };
-    await putTimelineRecord(pairs.archive.store, past);
+    await putTimelineRecord(pairs.archive.store, { ...past, answersPromotions: true });
     pairs.commit(20);
     await pairs.backup();
     return pairs;

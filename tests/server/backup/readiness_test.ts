@@ -71,7 +71,7 @@ scenario(
   async ({ sites, east, west }) => {
     deny(west, /^put promoted/);
     east.kill("east0");
-    await promote(west);
+    await promote(west, { force: true });
     await sites.clock.sleep(40_000);
     match(failureOf(west, "fencing") ?? "", /old primary cannot be fenced.*denied/);
     ok((await west.call(({ fencing }, options) => fencing.dismiss(options))).isDone);

@@ -2,7 +2,7 @@
  * A random chain of forced recoveries, lost disks, restores and failovers, which continues the history of a run.
  *
  * Each new primary must have the data and the recovery window, and must report no cluster that has stopped. A cluster
- * that returns is fenced if its standby was promoted, and is otherwise reported. No cluster reports its copy.
+ * that returns is fenced after a promotion or a forced recovery, and is otherwise reported. No cluster reports its copy.
  *
  * @module
  */
@@ -24,11 +24,12 @@ const disasters: Readonly<Record<string, Disaster>> = {
     const { sites, primary } = stage;
     const survivor = await recoverAny(stage, primary);
     if (survivor === undefined) return await restoreLost(stage, timeline);
-    const next = await checkSuccessor(stage, survivor);
+    await checkSuccessor(stage, survivor);
     if (primary.names.length < 3) return survivor;
     stage.note("return of a majority");
     await primary.restart(0, primary.names.filter((name) => !survivor.names.includes(name)));
-    await sites.until(() => reports(survivor, timeline) && reports(primary, next));
+    await sites.until(() => isFenced(primary), 30_000);
+    await checkSuccessor(stage, survivor);
     stop(primary);
     return survivor;
   },
@@ -62,6 +63,26 @@ const disasters: Readonly<Record<string, Disaster>> = {
     await checkCopy(stage, copy, timeline);
     stop(copy);
     return stage.primary;
+  },
+
+  "failover after a restore": async (stage, timeline) => {
+    const { sites, primary } = stage;
+    const options = { delayMs: 0, follow: `${archiveUrl}/${timeline}`, backupFlags: {} };
+    const standby = await sites.open(`standby${sites.all.length}-`, options);
+    await sites.until(() => standby.hasReplayed());
+    stop(primary);
+    await sites.clock.sleep(1_000);
+    const restored = await restore(sites, timeline);
+    await checkSuccessor(stage, restored);
+    stop(restored);
+    await sites.clock.sleep(1_000);
+    await promote(standby, { force: true });
+    const returned = drawOne(sites.random, [primary, restored]);
+    await returned.restart(0);
+    await sites.until(() => isFenced(returned), 30_000);
+    await checkSuccessor(stage, standby);
+    stop(returned);
+    return standby;
   },
 
   "failover and forced recoveries": async (stage, timeline) => {

@@ -164,12 +164,17 @@ async function promote(
   request: { readonly force: boolean },
 ): Promise<void> {
   if (primary.archiveFault !== undefined) primary.disconnectClients();
+  let { force } = request;
   await sites.until(async () => {
     const outcome = await standby.insist(
-      async (node, options) => await node.standby?.promote({ ...request, ...options }),
+      async (node, options) => await node.standby?.promote({ force, ...options }),
       promotionMsMax,
     );
-    if (outcome?.isDone === false) trace(outcome.reason);
+    if (outcome?.isDone === false) {
+      trace(outcome.reason);
+      // The loser of an earlier split brain is named, and the operator knows that it is gone.
+      force ||= outcome.code === "unfenced" && /run beside/.test(outcome.reason);
+    }
     return standby.members.values().some(({ node }) => node.clusterRole.role === "primary");
   });
   await sites.until(() =>

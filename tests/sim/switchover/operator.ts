@@ -152,6 +152,8 @@ export class Operator {
       primary: traced(this.#stage.primary),
       clock,
       timeoutMs: 10_000,
+      // The loser of an earlier split brain is not fenced, and the operator knows that it is gone.
+      force: this.#stage.clients.hasFailedOver,
     });
     const standby = traced(this.#stage.standby);
     if (command === "abort") await procedure.abort(() => standby, { force: false });

@@ -227,7 +227,8 @@ scenario("a standby with read-only credentials follows, and takes over", {}, asy
   equal((await west.contents()).get("k"), "2");
   east.kill("east0");
   await sites.clock.sleep(75_000);
-  match((await promote(west)).end ?? "", /not recorded/);
+  await rejects(promote(west), /unfenced/);
+  match((await promote(west, { force: true })).end ?? "", /not recorded/);
   equal(await write(west), "committed");
 });
 

@@ -1,5 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { expireTimelines, listTimelineRecords, type ObjectStore } from "../../../../storage/mod.ts";
+import { promotionsOf } from "../../../../storage/archive/promotion_records.ts";
 import { recover, restore, settledTimeline, stop } from "../../../sim/switchover/offline_tools.ts";
 import { onArchiver, policyOf, setPolicy } from "../../../sim/switchover/policy.ts";
 import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
@@ -112,23 +113,16 @@ scenario(
   "a recovered successor neither reports its own past nor records its promotion again",
   {},
   async ({ sites, east, west }) => {
+    const past = await settledTimeline(sites, east);
     stop(east);
     await promote(west);
     await settledTimeline(sites, west);
     await write(west);
     await sites.clock.sleep(2_000);
     await assertQuiet(sites, await recover(sites, west));
-    equal((await sites.store.list("promoted/")).length, 1);
+    equal((await promotionsOf(sites.store, past)).length, 1);
   },
 );
-
-scenario("a survivor and the majority that it gave up report each other", {
-  east: { nodeCount: 3 },
-}, async ({ sites, east }) => {
-  const survivor = await recover(sites, east);
-  await east.restart(5_000, ["east1", "east2"]);
-  await sites.until(() => reportsRival(survivor) && reportsRival(east));
-});
 
 scenario(
   "a cluster that returns to a forgotten archive is fenced",
@@ -248,7 +242,7 @@ scenario(
     await sites.until(() => successor.hasReplayed());
     await sites.clock.sleep(5_000);
     stop(trial);
-    await promote(successor);
+    await promote(successor, { force: true });
     await assertQuiet(sites, east);
     equal((await listTimelineRecords(productionOnly.store)).length, 2);
   },
@@ -260,12 +254,14 @@ scenario("a recovered copy of a disk expires nothing of the running original", {
   for (const { name } of await sites.store.list("standby/")) await sites.store.delete(name);
   const trial = await recover(sites, east);
   await east.restart(0);
+  await sites.until(() => isFenced(east));
+  await override(east);
   const follow = `${archiveUrl}/${await settledTimeline(sites, trial)}`;
   const successor = await sites.open("next", { delayMs: 0, follow });
   await sites.until(() => successor.hasReplayed());
   const past = await settledTimeline(sites, east);
   stop(trial);
-  await whileDown(east, () => promote(successor));
+  await whileDown(east, () => promote(successor, { force: true }));
   equal((await expired(sites, sites.store)).includes(past), false);
   equal(await write(east), "committed");
 });

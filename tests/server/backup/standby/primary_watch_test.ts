@@ -115,7 +115,7 @@ scenario("a standby that cannot ask waits until an idle primary has missed a seg
   }
   stop(east);
   await sites.clock.sleep(75_000);
-  equal(await refusalOf(west), undefined);
+  equal(await refusalOf(west), "unfenced");
 });
 
 for (const fault of ["failing", "unmounted"] as const) {

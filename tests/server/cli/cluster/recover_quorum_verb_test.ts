@@ -23,7 +23,7 @@ Deno.test("recover-quorum tells what it would do, and does it with --yes", async
     const told = JSON.parse((await cli([...args, "-o", "json"])).stdout);
     equal(told.clusterId, before.clusterId, "nothing was changed by asking");
     const done = JSON.parse((await cli([...args, "--yes", "-o", "json"])).stdout);
-    deepEqual([done.lostMembers, done.clusterId], [[], before.clusterId]);
+    deepEqual([done.lostMembers, done.fencingArchives, done.clusterId], [[], [], before.clusterId]);
     equal(/^[0-9a-f]{32}$/.test(done.newClusterId), true);
     const again = JSON.parse((await cli([...args, "-o", "json"])).stdout);
     equal(again.clusterId, done.newClusterId);

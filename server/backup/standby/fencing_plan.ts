@@ -1,0 +1,111 @@
+/**
+ * Works out, before a promotion or a switchover, which clusters it will fence and which it will not.
+ *
+ * @module
+ */
+import { withTimeLimit } from "../../../storage/env/mod.ts";
+import { ArchiveError, type ObjectStore } from "../../../storage/mod.ts";
+import type { Refusal } from "../../../sharding/backup/mod.ts";
+import { withCallTimeout } from "../abortable_store.ts";
+import { timeOf } from "../archive_event.ts";
+import { findRelatives, type Relative } from "./relatives.ts";
+import { readLastSnapshot } from "../policy/archived_policy.ts";
+import { idleSilenceMs } from "./primary_watch.ts";
+import type { StandbyNode } from "./standby_node.ts";
+
+/** A cluster that may accept writes after a takeover. */
+export interface UnfencedCluster {
+  readonly timeline: string;
+  readonly reason: "running" | "ran_beside" | "old_release" | "unrecordable";
+  /** A sentence for the operator. */
+  readonly detail: string;
+}
+
+/** What a takeover does to the clusters of its lineage in the followed archive. */
+export interface FencingPlan {
+  /** The timelines whose clusters refuse writes once they read the archive, unless they archive at the takeover. */
+  readonly fenced: readonly string[];
+  readonly unfenced: readonly UnfencedCluster[];
+}
+
+/** A relative, and whether its release reads promotion records. */
+export interface SurveyedRelative extends Relative {
+  /** Undefined if the archive does not show the release. No fence is promised then. */
+  readonly readsRecords: boolean | undefined;
+  /** True if it does not continue the followed timeline, and has archived so recently that it may be running. */
+  readonly mayRun: boolean;
+}
+
+/** The plan of a promotion that replaces no cluster, or cannot read the archive. */
+export const noFencing: FencingPlan = { fenced: [], unfenced: [] };
+
+/** Finds the relatives that a promotion would have now. @throws {ArchiveError} */
+export function surveyRelatives(
+  { config: { clock, control, identity }, replay }: Pick<StandbyNode, "config" | "replay">,
+  { store, limitMs }: { readonly store: ObjectStore; readonly limitMs: number },
+): Promise<readonly SurveyedRelative[]> {
+  const timed = withCallTimeout(store, clock);
+  const timeline = replay?.past ?? "";
+  const now = control.nowMicros();
+  const survey = async (): Promise<SurveyedRelative[]> => {
+    const takeover = { timeline, version: 0, at: now, successorId: identity.clusterId };
+    const relatives = await findRelatives(timed, {
+      ...takeover,
+      kind: "promotion",
+      isPlanned: true,
+    });
+    return await Promise.all(relatives.map(async (relative) => {
+      const { record: { name, answersPromotions }, end, continuesReplaced } = relative;
+      // A cluster keeps its timeline when it is upgraded, and its snapshots then have a backup policy.
+      const snapshot = answersPromotions ? undefined : await readLastSnapshot(timed, name);
+      return {
+        ...relative,
+        readsRecords: answersPromotions ?? (snapshot && snapshot.backupPolicy !== undefined),
+        mayRun: !continuesReplaced && !relative.isPredecessor &&
+          now - end < idleSilenceMs * 1_000,
+      };
+    }));
+  };
+  const failure = (): ArchiveError =>
+    new ArchiveError("store_unavailable", "The timelines could not be listed in time");
+  return withTimeLimit(survey(), { clock, limitMs, failure });
+}
+
+/**
+ * Sorts the relatives into those that are fenced and those that are not.
+ *
+ * @param facts.canRecord False if the standby may be unable to write promotion records.
+ * @param facts.areSilent True if the relatives that may run were probed, and have not answered.
+ */
+export function planFencing(
+  relatives: readonly SurveyedRelative[],
+  facts: { readonly followed: string; readonly canRecord: boolean; readonly areSilent: boolean },
+): FencingPlan {
+  const fenced: string[] = [];
+  const unfenced: UnfencedCluster[] = [];
+  for (const { record: { name: timeline }, end, isSpared, readsRecords, mayRun } of relatives) {
+    const add = (reason: UnfencedCluster["reason"], why: string): void => {
+      const detail = `the cluster of timeline ${timeline} is not fenced, because ${why}`;
+      unfenced.push({ timeline, reason, detail });
+    };
+    if (isSpared) {
+      add("ran_beside", "it has run beside the primary, and may be the one that should serve");
+    } else if (mayRun && !facts.areSilent) {
+      add("running", `it archived at ${timeOf(end)}, and may be running`);
+    } else if (!facts.canRecord) {
+      add("unrecordable", "the standby cannot write to promoted/ in the archive");
+    } else if (readsRecords) fenced.push(timeline);
+    // The archive keeps the timelines of old releases long after their clusters were upgraded or retired.
+    else if (readsRecords === false && (end > 0 || timeline === facts.followed)) {
+      add("old_release", "it may run a release before 0.4.0");
+    }
+  }
+  return { fenced, unfenced };
+}
+
+/** Returns the refusal of a takeover that leaves clusters unfenced. @param details One sentence for each. */
+export function unfencedRefusal(details: readonly string[]): Refusal {
+  const reason = `Two clusters could accept writes: ${details.join(", and ")}. Stop what should ` +
+    "not serve, and use --force";
+  return { code: "unfenced", reason };
+}

@@ -1,0 +1,187 @@
+/**
+ * Decides which clusters a _takeover_ fences, and writes their records. A takeover is a promotion, a switchover or a
+ * forced recovery. `tests/models/fencing/succession.ts` has the model.
+ *
+ * The _relatives_ of a takeover are the timelines that have a predecessor in common with the one that it replaces. Each
+ * gets a promotion record, unless it has _run beside_ the replaced timeline's history: it has archived since the two
+ * parted. One of the two is then a trial, or they are a split brain, and the archive does not tell which should serve.
+ *
+ * @module
+ */
+import {
+  creationSecondOf,
+  Lineage,
+  type ListedTimeline,
+  listTimelineRecords,
+  type ObjectStore,
+  type PromotionRecord,
+  putPromotion,
+  startOf,
+} from "../../../storage/mod.ts";
+import { writtenEnd } from "./timeline_end.ts";
+
+/** A cluster's claim to replace the writer of a timeline. */
+export interface Takeover {
+  readonly kind: "promotion" | "recovery";
+  /** The timeline that it replaces. */
+  readonly timeline: string;
+  /** The successor has that timeline's writes up to this version; 0 if that is unknown. */
+  readonly version: number;
+  /** Its time, as a version of the successor. */
+  readonly at: number;
+  /** Set for one that has yet to happen. All that the archive has precedes it, whatever the clocks say. */
+  readonly isPlanned?: boolean;
+  readonly successorId: string;
+}
+
+/** A timeline whose cluster must not accept writes after a takeover. */
+export interface Relative {
+  readonly record: ListedTimeline;
+  /** The last version that it has archived; 0 if that is over a day before the takeover. */
+  readonly end: number;
+  /** True if it has run beside the takeover's history, and is therefore not fenced. */
+  readonly isSpared: boolean;
+  /** True if its cluster reads the records of the replaced timeline. */
+  readonly continuesReplaced: boolean;
+  /** True if the replaced timeline descends from it. */
+  readonly isPredecessor: boolean;
+  /** True if the takeover descends from a copy that this timeline does not descend from. */
+  readonly isBeyondCopy: boolean;
+  /** The successor has its writes up to this version; 0 if that is unknown. */
+  readonly sharedThrough: number;
+}
+
+/** A cluster's last uploads to its previous timeline may end this long after the start of the next. */
+export const overlapMicrosMax = 30_000_000;
+/** A relative that has been silent for this long has lost to the history that went on. */
+const outlivedMicros = 86_400_000_000;
+/** A paused primary archives empty segments until its demotion, and its clock may be ahead of the successor's. */
+const switchoverOverlapMicros = 120_000_000;
+/** A cluster reads the records of its own timeline, and of the eight that it has last continued. */
+const watchedCountMax = 9;
+
+/** Returns the relatives of a takeover, including the replaced timeline. @throws {ArchiveError} */
+export async function findRelatives(store: ObjectStore, takeover: Takeover): Promise<Relative[]> {
+  const records = await listTimelineRecords(store, { isLenient: true });
+  const lineage = new Lineage(records);
+  // Its record may have expired, or a lifecycle rule may have deleted it.
+  const replaced = records.find(({ name }) => name === takeover.timeline) ??
+    { name: takeover.timeline, beganAt: 0 };
+  const ours = lineage.chain(replaced);
+  const candidates = [...new Set([replaced, ...records])].filter((record) =>
+    (record === replaced || record.clusterId !== takeover.successorId) &&
+    lineage.chain(record).at(-1)?.name === ours.at(-1)?.name &&
+    (takeover.isPlanned || startOf(record) < takeover.at || ours.includes(record))
+  );
+  const relatives = await Promise.all(
+    candidates.map((record) => inspect(record, { store, takeover, lineage, ours })),
+  );
+  // A record for an earlier timeline of a spared cluster would fence it too.
+  const spared = new Set(
+    relatives.filter(({ isSpared }) => isSpared)
+      .flatMap(({ record }) => lineage.chain(record, ["continuation"])).map(({ name }) => name),
+  );
+  return relatives.filter((one) => one.record === replaced || !hasHandedOver(one, records))
+    .map((relative) => ({ ...relative, isSpared: spared.has(relative.record.name) }));
+}
+
+/**
+ * Writes the records of all relatives that are neither spared nor covered by the record of a promotion itself.
+ *
+ * @param request.announcement What the records say of the successor.
+ * @throws {ArchiveError}
+ */
+export async function fenceRelatives(
+  store: ObjectStore,
+  { takeover, announcement, formerIds }: {
+    readonly takeover: Takeover;
+    readonly announcement: Pick<PromotionRecord, "successor" | "recordedAt" | "switchoverId">;
+    readonly formerIds: readonly string[] | undefined;
+  },
+): Promise<void> {
+  const { kind, at: promotedAt, successorId } = takeover;
+  const addressed = (await findRelatives(store, takeover))
+    .filter(({ isSpared, continuesReplaced }) =>
+      !isSpared && (kind === "recovery" || !continuesReplaced)
+    );
+  await Promise.all(
+    addressed.map(({ record: { name, clusterId }, sharedThrough, isBeyondCopy }) =>
+      putPromotion(store, {
+        ...{ timeline: name, version: sharedThrough, promotedAt, successorId, ...announcement },
+        isIndirect: true,
+        ...kind === "recovery" && { writerId: clusterId ?? "" },
+        ...isBeyondCopy && { isFromCopy: true },
+      }, formerIds)
+    ),
+  );
+}
+
+/** The log of an idle cluster may begin at its last write, long before the timeline was created. */
+export function firstUseOf(record: ListedTimeline): number {
+  return Math.max(startOf(record), creationSecondOf(record.name) || 0);
+}
+
+async function inspect(
+  record: ListedTimeline,
+  { store, takeover: { at, isPlanned, version, timeline }, lineage, ours }: {
+    readonly store: ObjectStore;
+    readonly takeover: Takeover;
+    readonly lineage: Lineage;
+    /** The replaced timeline and its predecessors. */
+    readonly ours: readonly ListedTimeline[];
+  },
+): Promise<Relative> {
+  const theirs = lineage.chain(record);
+  // The timelines of either side since their histories parted, newest first.
+  const [ourSide, theirSide] = [without(ours, theirs), without(theirs, ours)];
+  const isBeyondCopy = ourSide.some((one) => lineage.isCopy(one));
+  const branch = ourSide.at(-1);
+  // A later restore of an old state is a copy of this history, whichever timeline it names.
+  const isLaterCopy = branch !== undefined && !isBeyondCopy &&
+    theirSide.some((one) => lineage.isCopy(one) && firstUseOf(one) > startOf(branch));
+  const partedAt = Math.min(
+    isPlanned ? Infinity : at,
+    branch === undefined || isLaterCopy ? Infinity : lastOverlapWith(branch, lineage),
+  );
+  const position = at - outlivedMicros;
+  const listedEnd = await writtenEnd(store, { past: record.name, position });
+  const end = listedEnd > position ? listedEnd : 0;
+  const watched = lineage.chain(record, ["continuation"]).slice(0, watchedCountMax);
+  return {
+    record,
+    end,
+    isSpared: end > partedAt,
+    continuesReplaced: watched.some(({ name }) => name === timeline),
+    isPredecessor: theirSide.length === 0 && branch !== undefined,
+    isBeyondCopy,
+    sharedThrough: Math.min(
+      version,
+      // A restore or a recovery does not record how much of its predecessor it has.
+      ...ourSide.map(({ origin, parent }) => origin === undefined ? parent?.version ?? 0 : 0),
+      ...theirSide.map(({ parent, beganAt }) => parent?.version ?? beganAt),
+    ),
+  };
+}
+
+/** Returns the latest version at which a timeline's predecessor may end, although its cluster has not gone on. */
+function lastOverlapWith(next: ListedTimeline, lineage: Lineage): number {
+  if (next.origin === undefined && next.parent?.cause === "switchover") {
+    return startOf(next) + switchoverOverlapMicros;
+  }
+  const isSameCluster = !lineage.isCopy(next) && !lineage.isTakeover(next);
+  return firstUseOf(next) + (isSameCluster ? overlapMicrosMax : 0);
+}
+
+/** Tells whether a timeline has ended in a switchover, which has made its cluster read-only. */
+function hasHandedOver({ record, end }: Relative, records: readonly ListedTimeline[]): boolean {
+  return records.some(({ parent }) =>
+    parent?.timeline === record.name && parent.cause === "switchover" && end <= parent.promotedAt
+  );
+}
+
+function without(
+  chain: readonly ListedTimeline[],
+  other: readonly ListedTimeline[],
+): ListedTimeline[] {
+  return chain.filter((one) => !other.some(({ name }) => name === one.name));
+}

@@ -1,0 +1,272 @@
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import type { PromotionPlan } from "../../../../server/backup/standby/standby_commands.ts";
+import { SwitchoverProcedure } from "../../../../server/backup/switchover_procedure.ts";
+import { ArchiveError } from "../../../../storage/mod.ts";
+import { recover, restore, settledTimeline, stop } from "../../../sim/switchover/offline_tools.ts";
+import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
+import { scenario, write } from "../switchover/pair.ts";
+import {
+  exported,
+  isFenced,
+  override,
+  promote,
+  reportsRival,
+  standbyOf,
+  whileDown,
+} from "./failover.ts";
+
+async function planOf(site: Site, { force = false } = {}): Promise<PromotionPlan> {
+  const plan = await site.insist(
+    (node, options) => standbyOf(node).planPromotion({ ...options, force }),
+    60_000,
+  );
+  ok("fencing" in plan, JSON.stringify(plan));
+  return plan;
+}
+
+function unfencedIn({ fencing }: PromotionPlan): string[] {
+  return fencing.unfenced.map(({ timeline, reason }) => `${timeline} ${reason}`);
+}
+
+async function openStandby(sites: Sites, primary: Site): Promise<Site> {
+  const follow = `${archiveUrl}/${await settledTimeline(sites, primary)}`;
+  const standby = await sites.open(`standby${sites.all.length}-`, { delayMs: 0, follow });
+  await sites.until(() => standby.hasReplayed());
+  return standby;
+}
+
+async function assertFencedOnReturn(sites: Sites, site: Site, names = site.names): Promise<void> {
+  await site.restart(2_000, names);
+  await sites.until(async () => {
+    const outcome = await write(site);
+    ok(outcome !== "committed", `${site.name} has accepted a write`);
+    return outcome === "read_only" && isFenced(site);
+  }, 30_000);
+}
+
+async function assertServesAfterRestart(sites: Sites, site: Site): Promise<void> {
+  await site.restart(2_000);
+  await sites.clock.sleep(15_000);
+  equal(await write(site), "committed");
+}
+
+// Guarantee: BAK-11
+scenario("a promotion fences a restored primary", {}, async ({ sites, east, west }) => {
+  const first = await settledTimeline(sites, east);
+  stop(east);
+  const restored = await restore(sites, first);
+  const second = await settledTimeline(sites, restored);
+  await write(restored, putText("lost", "1"));
+  await sites.clock.sleep(2_000);
+  stop(restored);
+  const plan = await planOf(west);
+  deepEqual([plan.fencing.fenced.toSorted(), unfencedIn(plan)], [[first, second], []]);
+  await promote(west, { force: true });
+  await assertFencedOnReturn(sites, restored);
+  deepEqual(await exported(restored), ["lost=1"]);
+  await assertFencedOnReturn(sites, east);
+});
+
+scenario("a promotion names a restored primary that runs, and both report it", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const first = await settledTimeline(sites, east);
+  stop(east);
+  const restored = await restore(sites, first);
+  const second = await settledTimeline(sites, restored);
+  await sites.clock.sleep(5_000);
+  equal((await planOf(west)).refusal?.code, "primary_alive");
+  deepEqual(unfencedIn(await planOf(west, { force: true })), [`${second} running`]);
+  match((await promote(west, { force: true })).end ?? "", /is not fenced/);
+  await sites.until(() => reportsRival(west) && reportsRival(restored), 120_000);
+  equal(await write(restored), "committed");
+});
+
+scenario("a promotion fences a standby that was promoted earlier", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const spare = await openStandby(sites, east);
+  stop(east);
+  await whileDown(spare, async () => {
+    await promote(west);
+    await write(west);
+    await settledTimeline(sites, west);
+    await sites.clock.sleep(2_000);
+    stop(west);
+  });
+  await promote(spare, { force: true });
+  await assertFencedOnReturn(sites, west);
+});
+
+// Guarantee: BAK-11
+scenario("a forced recovery fences the old majority", {
+  east: { nodeCount: 3 },
+}, async ({ sites, east }) => {
+  const survivor = await recover(sites, east);
+  equal(await write(survivor), "committed");
+  // Its first write is enough.
+  stop(survivor);
+  await assertFencedOnReturn(sites, east, ["east1", "east2"]);
+  await assertServesAfterRestart(sites, survivor);
+  await override(east);
+  await sites.until(() => reportsRival(survivor) && reportsRival(east));
+});
+
+scenario("a forced recovery fences a majority whose clock was ahead", {
+  east: { clockAheadMs: 60_000 },
+}, async ({ sites, east }) => {
+  await sites.clock.sleep(65_000);
+  equal(await write(await recover(sites, east)), "committed");
+  await assertFencedOnReturn(sites, east);
+});
+
+scenario("a second forced recovery replaces the first", {
+  east: { nodeCount: 3 },
+}, async ({ sites, east }) => {
+  const first = await recover(sites, east);
+  await settledTimeline(sites, first);
+  stop(first);
+  const second = await recover(sites, east, { survivor: "east1" });
+  equal(await write(second), "committed");
+  await assertFencedOnReturn(sites, first);
+  // The first has two timelines with a record, and needs one override.
+  await override(first);
+  await assertServesAfterRestart(sites, first);
+  await assertServesAfterRestart(sites, second);
+});
+
+scenario(
+  "a recovered cluster is not fenced by its own record if that is corrupt",
+  {},
+  async (pair) => {
+    const { sites, east } = pair;
+    const survivor = await recover(sites, east);
+    await settledTimeline(sites, survivor);
+    await sites.clock.sleep(5_000);
+    const records = await sites.store.list("promoted/");
+    equal(records.length, 1);
+    await sites.store.put(records[0].name, new Uint8Array(3));
+    await assertServesAfterRestart(sites, survivor);
+  },
+);
+
+scenario("a recovery that cannot be recorded is a failing job", {}, async ({ sites, east }) => {
+  const survivor = await recover(sites, east, { isArchiving: false });
+  survivor.beforeArchiveCall = (method, name) =>
+    method === "put" && name.startsWith("promoted/")
+      ? Promise.reject(new ArchiveError("store_refused", "Denied"))
+      : Promise.resolve();
+  survivor.configure({ isArchiving: true });
+  await survivor.restart(0);
+  const failure = (): string | undefined => survivor.members.get("east0")?.node.fencing.job.failure;
+  await sites.until(() => /cannot be fenced.*Denied/.test(failure() ?? ""), 30_000);
+  survivor.beforeArchiveCall = undefined;
+  await sites.until(() => failure() === undefined, 60_000);
+  await assertFencedOnReturn(sites, east);
+});
+
+scenario(
+  "a forced recovery of a copied disk does not stop the running original",
+  {},
+  async (pair) => {
+    const { sites, east } = pair;
+    stop(east);
+    const copy = await recover(sites, east, { isArchiving: false });
+    stop(copy);
+    await east.restart(0);
+    await settledTimeline(sites, east);
+    copy.configure({ isArchiving: true });
+    await copy.restart(0);
+    await sites.until(() => reportsRival(east) && reportsRival(copy));
+    stop(east);
+    await settledTimeline(sites, await recover(sites, copy));
+    await assertServesAfterRestart(sites, east);
+  },
+);
+
+for (const takeover of ["promotion", "recovery"]) {
+  scenario(`a ${takeover} of a trial copy does not stop the idle original`, {}, async (pair) => {
+    const { sites, east } = pair;
+    const original = await settledTimeline(sites, east);
+    const trial = await restore(sites, original);
+    const standby = await openStandby(sites, trial);
+    await sites.clock.sleep(6_000);
+    stop(trial);
+    stop(east);
+    if (takeover === "promotion") {
+      const plan = await planOf(standby);
+      deepEqual([plan.refusal?.code, unfencedIn(plan)], ["unfenced", [`${original} ran_beside`]]);
+      await promote(standby, { force: true });
+    } else await settledTimeline(sites, await recover(sites, trial));
+    await assertServesAfterRestart(sites, east);
+  });
+}
+
+scenario("a trial copy's takeover does not stop an original that is cut off", {}, async (pair) => {
+  const { sites, east } = pair;
+  const original = await settledTimeline(sites, east);
+  east.archiveFault = "failing";
+  await sites.clock.sleep(2_000);
+  const trial = await restore(sites, original);
+  await settledTimeline(sites, trial);
+  await settledTimeline(sites, await recover(sites, trial));
+  east.archiveFault = undefined;
+  await sites.until(() => reportsRival(east), 60_000);
+  await assertServesAfterRestart(sites, east);
+});
+
+scenario("a switchover fences the original that a restore has replaced", {}, async (pair) => {
+  const { sites, east } = pair;
+  const original = await settledTimeline(sites, east);
+  stop(east);
+  await sites.clock.sleep(1_000);
+  const restored = await restore(sites, original);
+  await pair.switchOver(restored.peer, (await openStandby(sites, restored)).peer);
+  await sites.clock.sleep(5_000);
+  await assertFencedOnReturn(sites, east);
+});
+
+scenario("a switchover names a running copy, and then needs force", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const trial = await restore(sites, await settledTimeline(sites, east));
+  const timeline = await settledTimeline(sites, trial);
+  await sites.clock.sleep(5_000);
+  await rejects(pair.switchOver(), { code: "unfenced", message: new RegExp(timeline) });
+  const config = { primary: east.peer, clock: sites.clock, timeoutMs: 10_000, force: true };
+  const procedure = new SwitchoverProcedure(config);
+  const plan = await procedure.plan(west.peer, "http://west");
+  match(plan.warnings.join(), new RegExp(`${timeline} is not fenced`));
+  await procedure.switchOver(plan);
+  await sites.until(() => reportsRival(west) && reportsRival(trial), 90_000);
+});
+
+scenario(
+  "a standby that cannot write its record needs force",
+  {},
+  async ({ sites, east, west }) => {
+    const timeline = await settledTimeline(sites, east);
+    stop(east);
+    west.beforeArchiveCall = (method, name) =>
+      method === "put" && name.startsWith("promoted/")
+        ? Promise.reject(new ArchiveError("store_refused", "Denied"))
+        : Promise.resolve();
+    const plan = await planOf(west);
+    deepEqual(
+      [plan.refusal?.code, plan.fencing.fenced, unfencedIn(plan)],
+      ["unfenced", [], [`${timeline} unrecordable`]],
+    );
+    await rejects(promote(west), /unfenced/);
+    match((await promote(west, { force: true })).end ?? "", /is not fenced/);
+  },
+);
+
+scenario("a new parameter in the archive's URL is no other archive", {}, async (pair) => {
+  const { sites, west } = pair;
+  const moved = `${archiveUrl}?region=eu`;
+  const storeOf = sites.storeOf.bind(sites);
+  sites.storeOf = (url) => storeOf(url === moved ? archiveUrl : url);
+  west.configure({ follow: moved });
+  await west.restart(0);
+  await sites.until(() => west.members.get("west0")?.node.standby?.here?.from === moved);
+  const { effects, warnings } = await planOf(west, { force: true });
+  deepEqual([...effects, ...warnings].filter((text) => text.includes("is not fenced")), []);
+});
