@@ -390,6 +390,22 @@ groups:
           summary: "A disk is full"
           runbook: docs/runbooks/disk_full.md
 
+      - alert: AnkyloVotersMissing
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="voters_missing"}) == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The cluster has fewer voters than expected"
+          runbook: docs/runbooks/replace_a_node.md#missing-voters-or-replicas
+
+      - alert: AnkyloReplicasMissing
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="replicas_missing"}) == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A shard has fewer replicas than expected"
+          runbook: docs/runbooks/replace_a_node.md#missing-voters-or-replicas
+
       - alert: AnkyloStandbyPaused
         expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="standby_paused"}) == 1
         for: 60m
@@ -443,5 +459,5 @@ groups:
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "Losing one node or zone would stop a Raft group, although there are three or more"
+          summary: "Losing one node or zone would stop a Raft group, which the expected layout does not allow"
           runbook: docs/runbooks/add_a_zone.md

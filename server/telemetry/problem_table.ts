@@ -139,6 +139,20 @@ const table = {
     runbook: "replace_a_node.md",
     nextStep: "Restart the node. Replace it only while every shard has a leader without it",
   },
+  voters_missing: {
+    severity: "warning",
+    condition: "The cluster has fewer voters than [expected](membership.md#expected-layout)",
+    alert: { name: "VotersMissing", delayMinutes: 15 },
+    runbook: "replace_a_node.md#missing-voters-or-replicas",
+    nextStep: "Add a node, or run `ankylo cluster-settings --accept-layout` if fewer are intended",
+  },
+  replicas_missing: {
+    severity: "warning",
+    condition: "A shard has fewer replicas than [expected](membership.md#expected-layout)",
+    alert: { name: "ReplicasMissing", delayMinutes: 15 },
+    runbook: "replace_a_node.md#missing-voters-or-replicas",
+    nextStep: "Wait for the copies in progress. If there are none, add a node or accept the layout",
+  },
   peer_link_down: {
     severity: "warning",
     condition: "Two running nodes have no direct connection",
@@ -347,10 +361,10 @@ const table = {
   single_point_of_failure: {
     severity: "warning",
     condition:
-      "Losing one node or [zone](../scaling.md#zones) would stop a Raft group, although there are three or more",
+      "Losing one node or [zone](../scaling.md#zones) would stop a Raft group, which the [expected layout](membership.md#expected-layout) does not allow",
     alert: { name: "SinglePointOfFailure", delayMinutes: 30 },
     runbook: "add_a_zone.md",
-    nextStep: "Add a node in another zone, or rebalance with three replicas",
+    nextStep: "Add a node in another zone, rebalance with three replicas, or accept the layout",
   },
 } as const satisfies Record<string, ProblemDefinition>;
 

@@ -153,7 +153,8 @@ export const problemKinds = {
   changing: {
     status: 409,
     title: "Another change is in progress",
-    description: "Nothing was changed. Retry when the other change completes.",
+    description:
+      "Nothing was changed, unless `reason` is `copying`. Retry when the other change completes.",
     isRetryable: true,
   },
   cursor_expired: {

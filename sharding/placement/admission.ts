@@ -12,11 +12,11 @@
  *
  * @module
  */
-import { coverageMark, raceWindow } from "../../storage/env/mod.ts";
+import { coverageMark, type Deadline, raceWindow } from "../../storage/env/mod.ts";
 import { ConsensusError, isCallFailure, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import { memberOfId, type MetaState } from "../cluster/state/meta_state.ts";
-import type { AdminOutcome } from "../cluster/state/member.ts";
+import { memberOfId, memberOfName, type MetaState } from "../cluster/state/meta_state.ts";
+import type { AdminOutcome, ShardView } from "../cluster/state/member.ts";
 import { type AdminGroup, type ClusterParts, groupsOf, proposeMeta } from "../cluster/parts.ts";
 import type { PlacementChange } from "../cluster/state/placement_state.ts";
 import { dataGroupId, type Placement, stepOf } from "../cluster/state/shards_state.ts";
@@ -38,7 +38,7 @@ const askMsMax = 1_000;
 
 /** Answers the leaders of shards. */
 export function serveAdmission(parts: ClusterParts): void {
-  const { calls, metaGroup, machine, identity } = parts;
+  const { calls, metaGroup, machine } = parts;
   calls.handle(stepKind, metaGroup, async (_, options) => {
     await metaGroup.confirmByQuorum(options);
     return stepOf(machine.state.shards);
@@ -48,15 +48,12 @@ export function serveAdmission(parts: ClusterParts): void {
     metaGroup,
     (change, options) => proposeMeta(parts, { kind: "place", change }, options),
   );
-  calls.handle(replicaKind, metaGroup, ({ groupId, step, sizeBytes }) => {
-    // The copy, and the merges of its tables.
-    const [neededBytes, freeBytes] = [2 * sizeBytes, parts.freeBytes() ?? Infinity];
-    return Promise.resolve(
-      freeBytes < neededBytes
-        ? `it needs up to ${neededBytes} bytes, and ${identity.nodeName} has ${freeBytes} free`
-        : parts.keepsReplica?.(groupId, step) === true,
-    );
-  });
+  calls.handle(
+    replicaKind,
+    metaGroup,
+    ({ groupId, step, sizeBytes }) =>
+      Promise.resolve(whyNoSpace(parts, sizeBytes) ?? parts.keepsReplica?.(groupId, step) === true),
+  );
 }
 
 /**
@@ -94,6 +91,33 @@ export async function admit(
     if (typeof answer === "string") logger.log("debug", "move_waits", { groupId, reason: answer });
   }
   return group.isLeader && group.term === term ? admitted : [];
+}
+
+/** Returns why a move cannot proceed, if that is known. It asks each destination about its largest shard. */
+export async function whyMovesWait(
+  { calls, metaGroup: group, identity, machine: { state }, freeBytes }: ClusterParts,
+  shards: readonly ShardView[],
+  options: Deadline,
+): Promise<string | undefined> {
+  const asked = new Set<string>();
+  const bySize = shards.toSorted((left, right) => (right.sizeBytes ?? 0) - (left.sizeBytes ?? 0));
+  for (const { id, leader, replicas, sizeBytes = 0 } of bySize) {
+    for (const { node, isAlive } of replicas.filter(({ move }) => move === "coming")) {
+      if (leader === undefined) return `shard ${id} has no leader`;
+      if (!isAlive) return `${node} is unreachable`;
+      const nodeId = memberOfName(state, node)?.nodeId;
+      if (nodeId === undefined || asked.has(node)) continue;
+      asked.add(node);
+      const question = { groupId: dataGroupId + id - 1, step: stepOf(state.shards), sizeBytes };
+      const answer = nodeId === identity.nodeId
+        ? whyNoSpace({ identity, freeBytes }, sizeBytes)
+        : await calls.atNode(nodeId, { kind: replicaKind, group, question }, options).catch(
+          failureOf,
+        );
+      if (typeof answer === "string") return `shard ${id} cannot move: ${answer}`;
+    }
+  }
+  return undefined;
 }
 
 /** Asks the leader of the meta group whether a state has its list of shards. @returns `false` without an answer. */
@@ -136,6 +160,16 @@ export async function tellMoved(
   const outcome = await calls.atLeaderOnce(call, { deadlineMs, effect: "idempotent" });
   coverageMark("race lost: move end", outcome?.isDone === false);
   return true;
+}
+
+function whyNoSpace(
+  parts: Pick<ClusterParts, "identity" | "freeBytes">,
+  sizeBytes: number,
+): string | undefined {
+  // The copy, and the merges of its tables.
+  const [neededBytes, freeBytes] = [2 * sizeBytes, parts.freeBytes() ?? Infinity];
+  if (freeBytes >= neededBytes) return undefined;
+  return `it needs up to ${neededBytes} bytes, and ${parts.identity.nodeName} has ${freeBytes} free`;
 }
 
 /** Tells whether this node sends another shard to a new holder. It sends one at a time. */

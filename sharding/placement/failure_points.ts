@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type { ExpectedLayout } from "../cluster/state/member.ts";
 
 /** A voter of a group. */
 export interface GroupVoter {
@@ -59,14 +60,15 @@ export function findFailurePoints(groups: readonly VotingGroup[]): FailurePoint[
         kind,
         name,
         metaGroup: stopped.some(({ shard }) => shard === undefined),
-        shards: stopped.flatMap(({ shard }) => shard ?? []),
+        shards: [...new Set(stopped.flatMap(({ shard }) => shard ?? []))],
       }));
   });
 }
 
 /**
  * Returns the failure points that remain with every node up, although the cluster is large enough to have none of
- * their kind: nodes among three or more, and zones among three or more.
+ * their kind: nodes among three or more, and zones if it has or is expected to have three. Those that an operator has
+ * chosen or accepted are left out.
  *
  * While a node without a vote in the meta group is down, the voters of that group are provisional: they are chosen
  * again when it returns. That group, and the shards with the same voters, are then not judged.
@@ -76,18 +78,27 @@ export function findFailurePoints(groups: readonly VotingGroup[]): FailurePoint[
 export function findAvoidablePoints(
   groups: readonly VotingGroup[],
   nodes: readonly (Pick<GroupVoter, "name" | "zone"> & { readonly alive?: boolean })[],
+  { zoneCount = 0, areShardsTolerant = true, acceptedPoints = [] }: Partial<ExpectedLayout> = {},
 ): FailurePoint[] {
-  const counts = { node: nodes.length, zone: new Set(nodes.map((one) => one.zone || one)).size };
+  if (nodes.length < 3) return [];
+  const hasZones = Math.max(zoneCount, new Set(nodes.map((one) => one.zone || one)).size) >= 3;
   const meta = groups.find(({ shard }) => shard === undefined)?.voters ?? [];
   const isInMeta = (name: string) => meta.some((voter) => voter.name === name);
   const isProvisional = nodes.some(({ name, alive }) => alive === false && !isInMeta(name));
   const followsMeta = ({ voters }: VotingGroup) =>
     voters.length === meta.length && voters.every(({ name }) => isInMeta(name));
-  const healthy = groups.filter((group) => !isProvisional || !followsMeta(group)).map((group) => ({
+  const isJudged = (group: VotingGroup): boolean =>
+    (areShardsTolerant || group.shard === undefined) && !(isProvisional && followsMeta(group));
+  const healthy = groups.filter(isJudged).map((group) => ({
     ...group,
     voters: group.voters.map((voter) => ({ ...voter, isUp: true })),
   }));
-  return findFailurePoints(healthy).filter(({ kind }) => counts[kind] >= 3);
+  return findFailurePoints(healthy).filter(({ kind, name, metaGroup }) =>
+    (kind === "node" || hasZones) &&
+    !acceptedPoints.some((one) =>
+      one.kind === kind && one.name === name && (one.metaGroup || !metaGroup)
+    )
+  );
 }
 
 /** Returns the points that a change creates, or that stop further groups after it. */
@@ -104,9 +115,15 @@ export function addedPoints(
 
 /** Returns a clause such as `losing zone a would stop the meta group and shards 1, 2`. */
 export function failurePointText({ kind, name, metaGroup, shards }: FailurePoint): string {
-  const shardsText = shards.length > namedShardCountMax
-    ? `${shards.length} shards`
-    : `${shards.length === 1 ? "shard" : "shards"} ${shards.join(", ")}`;
-  const groups = [...metaGroup ? ["the meta group"] : [], ...shards.length > 0 ? [shardsText] : []];
+  const groups = [
+    ...metaGroup ? ["the meta group"] : [],
+    ...shards.length > 0 ? [shardsText(shards)] : [],
+  ];
   return `losing ${kind} ${name} would stop ${groups.join(" and ")}`;
+}
+
+/** Returns words such as `shards 1, 2`, or only the number of many shards. */
+export function shardsText(shards: readonly number[]): string {
+  if (shards.length > namedShardCountMax) return `${shards.length} shards`;
+  return `${shards.length === 1 ? "shard" : "shards"} ${shards.join(", ")}`;
 }

@@ -146,7 +146,7 @@ export async function beginMoves(
   options: { readonly deadlineMs: number; readonly isDry?: boolean },
 ): Promise<AdminOutcome> {
   const { machine: { state }, identity } = parts;
-  const moves = plan.shards.map((shard) => viewOf(parts, shard));
+  const moves = plan.shards.map((shard) => moveViewOf(parts, shard));
   const what = moves.length === 0
     ? "no shard moves"
     : moves.length > namedCountMax
@@ -231,7 +231,8 @@ function nodesOf({ members }: MetaState, { placement }: ShardRecord): readonly N
   return placement?.nodes ?? firstHolders(members);
 }
 
-function viewOf(parts: ClusterParts, { groupId, nodes }: ShardNodes): MoveView {
+/** Returns the nodes that a move takes a shard from, and those that get it. */
+export function moveViewOf(parts: ClusterParts, { groupId, nodes }: ShardNodes): MoveView {
   const record = shardsOf(parts).current.find((other) => other.groupId === groupId);
   const before = record === undefined ? [] : nodesOf(parts.machine.state, record);
   const namesOf = (some: readonly NodeId[], but: readonly NodeId[]) =>

@@ -9,6 +9,7 @@ import { durationText } from "../../wire/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { untilEmptied } from "./move_verb.ts";
+import { removeMember, requireCopying } from "./removal_follower.ts";
 import { printJson, printPairs, printTable, sizeText, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { eventsOf, shardsOf } from "./split_verb.ts";
@@ -23,6 +24,7 @@ import {
 import type { ClusterEvent, ClusterStatus, MemberRow } from "../support/responses.ts";
 import type { ClusterVerb } from "../support/api_paths.ts";
 import { electionWaitMs } from "../../node/defaults.ts";
+import { ignore } from "../../../storage/env/mod.ts";
 import { excludes } from "../support/argument_checks.ts";
 
 interface EventsOptions extends ServerVerbOptions {
@@ -44,13 +46,14 @@ interface OrderAnswer {
   readonly nodeId?: number | null;
   readonly changing?: boolean;
   readonly warnings?: readonly string[];
+  readonly moves?: readonly unknown[];
 }
 
 interface PreviewOptions extends ServerVerbOptions {
   readonly dryRun?: boolean;
 }
 
-const dryRunHelp = "only show which nodes and zones the cluster could no longer lose";
+const dryRunHelp = "only show the failure points that would arise, during or after the change";
 const leaderMsMin = 3_000;
 const leaderLookMs = 100;
 const followMs = 500;
@@ -203,7 +206,10 @@ export function defineAdd(add: Command, io: CliIo): void {
 export function defineRemove(remove: Command, io: CliIo): void {
   remove
     .argument("<member>", "name of the member")
-    .option("--force", "remove it even if the remaining live members have no quorum")
+    .option(
+      "--force",
+      "remove it at once: without copying its replicas first, and even if the remaining live members have no quorum",
+    )
     .option("--dry-run", dryRunHelp);
   withServer(remove, ["remove node3", "remove node3 --dry-run"]);
   remove.action((name: string, options: PreviewOptions & { force?: boolean }) =>
@@ -248,12 +254,17 @@ export function defineClusterSettings(settings: Command, io: CliIo): void {
         "--leader-layout <layout>",
         "lead all shards from one node, spread their leaders, or choose by load",
       ).choices(leaderLayouts),
+    )
+    .option(
+      "--accept-layout",
+      "accept the current members, replication factor and failure points as intended; `status` then reports only further losses",
     );
   withServer(settings, [
     "cluster-settings",
     "cluster-settings --auto-replace-after 5m",
     "cluster-settings --split-size 2GiB --split-writes 20000",
     "cluster-settings --leader-layout spread",
+    "cluster-settings --accept-layout",
   ]);
   settings.action((options: SettingsOptions) => {
     const { autoReplaceAfter, splitSize: splitSizeBytes, splitWrites, leaderLayout } = options;
@@ -262,6 +273,7 @@ export function defineClusterSettings(settings: Command, io: CliIo): void {
       splitSizeBytes,
       splitWritesPerSecond: splitWrites,
       leaderLayout,
+      acceptLayout: options.acceptLayout,
     };
     if (Object.values(body).every((value) => value === undefined)) return showSettings(io, options);
     return run(io, options, { verb: "settings", body });
@@ -273,11 +285,12 @@ interface SettingsOptions extends ServerVerbOptions {
   readonly splitSize?: number;
   readonly splitWrites?: number;
   readonly leaderLayout?: string;
+  readonly acceptLayout?: boolean;
 }
 
 async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void> {
-  const cluster = await clientOf(io, options).json("/v1/cluster");
-  const settings = cluster.settings as Readonly<Record<string, number>>;
+  const cluster = await clientOf(io, options).json<ClusterStatus>("/v1/cluster");
+  const { settings, settings: { expectedLayout } } = cluster;
   if (options.output === "json") return await printJson(io, settings);
   const shown = (value: number, text: (value: number) => string) =>
     value > 0 ? text(value) : "never";
@@ -287,7 +300,17 @@ async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void
     ["--split-size", shown(settings.splitSizeBytes, sizeText) + origin],
     ["--split-writes", shown(settings.splitWritesPerSecond, String)],
     ["--leader-layout", String(settings.leaderLayout)],
+    ...expectedLayout ? [["expected layout", layoutText(expectedLayout)] as [string, string]] : [],
   ]);
+}
+
+function layoutText(
+  { voters, replicas, acceptedFailurePoints }: NonNullable<
+    ClusterStatus["settings"]["expectedLayout"]
+  >,
+): string {
+  const accepted = acceptedFailurePoints.map((point) => `; depends on ${point}`).join("");
+  return `voters ${voters}, replicas ${replicas}${accepted}`;
 }
 
 export function defineTransfer(transfer: Command, io: CliIo): void {
@@ -319,8 +342,11 @@ export function defineFailover(failover: Command, io: CliIo): void {
 export function defineDrain(drain: Command, io: CliIo): void {
   drain
     .argument("<member>", "name of the member")
-    .option("--shards", "also move its shard replicas to other nodes, to prepare for removal")
-    .option("--undo", "allow the member to lead and receive shards again")
+    .option("--shards", "also move its shard replicas to other nodes")
+    .option(
+      "--undo",
+      "allow the member to lead and receive shards again; cancels an unfinished removal",
+    )
     .addOption(new Option("--dry-run", dryRunHelp).conflicts("undo"));
   excludes(drain, "--undo", ["--shards"]);
   withServer(drain, ["drain node1", "drain node1 --shards", "drain node1 --undo"]);
@@ -343,31 +369,45 @@ async function run(io: CliIo, options: PreviewOptions, order: Order): Promise<vo
       io.writeError(`warning: ${visible(warning)}\n`);
     }
   };
+  let cluster: ClusterStatus | undefined;
+  const { name = "", force } = order.body as { name?: string; force?: boolean };
   if (order.verb === "remove" || order.verb === "drain") {
     const predicted = await preview(client, order).catch((error) => {
       // The command itself reports a refusal, and does not depend on the prediction.
       if (options.dryRun === true || !(error instanceof CliError)) throw error;
       return undefined;
     });
+    if (order.verb === "remove" && force !== true && typeof predicted?.nodeId === "number") {
+      cluster = await client.json<ClusterStatus>("/v1/cluster").catch(ignore(CliError));
+      if (predicted.moves === undefined) requireCopying(cluster, name);
+    }
     warn(predicted);
     if (options.dryRun === true) {
       if (options.output === "json") return await printJson(io, predicted ?? {});
       const effect = warned.size === 0 ? ", with no new single point of failure" : "";
-      return await io.write(`would ${order.verb} it${effect}\n`);
+      const count = predicted?.moves?.length ?? 0;
+      const copies = count === 0
+        ? ""
+        : `would copy ${count} ${
+          count === 1 ? "shard" : "shards"
+        }; free disk space is checked as each copy starts\n`;
+      return await io.write(`${copies}would ${order.verb} it${effect}\n`);
     }
   }
-  const answer: OrderAnswer = await client.json(`/v1/admin/cluster/${order.verb}`, {
-    method: "POST",
-    json: order.body,
-  }).catch(async (error) => {
-    if (order.verb !== "transfer" || error.cause?.reason !== "already_there") throw error;
-    // The requested state holds, so repeating a transfer succeeds.
-    const { to } = order.body as { to?: string };
-    const machines = (await client.json<ClusterStatus>("/v1/cluster")).members;
-    const leader = [...machines, ...machines.flatMap(threadsOf)].find(({ name }) => name === to);
-    if (leader === undefined) throw error;
-    return { done: true, nodeId: leader.nodeId };
-  });
+  const answer: OrderAnswer = cluster !== undefined
+    ? await removeMember(io, client, { name, cluster })
+    : await client.json(`/v1/admin/cluster/${order.verb}`, {
+      method: "POST",
+      json: order.body,
+    }).catch(async (error) => {
+      if (order.verb !== "transfer" || error.cause?.reason !== "already_there") throw error;
+      // The requested state holds, so repeating a transfer succeeds.
+      const { to } = order.body as { to?: string };
+      const machines = (await client.json<ClusterStatus>("/v1/cluster")).members;
+      const leader = [...machines, ...machines.flatMap(threadsOf)].find(({ name }) => name === to);
+      if (leader === undefined) throw error;
+      return { done: true, nodeId: leader.nodeId };
+    });
   warn(answer);
   if (order.emptied !== undefined) await untilEmptied(io, client, order.emptied);
   if (options.output === "json") return await printJson(io, answer);

@@ -8,7 +8,7 @@
 import type { Command } from "commander";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { printJson, printTable, sizeText } from "../support/output.ts";
+import { printJson, printTable, sizeText, visible } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { ClusterStatus, MemberRow, ShardRow } from "../support/responses.ts";
@@ -145,6 +145,9 @@ async function run(
       ? order(client, "cancel", { only: "moves" })
       : order(client, verb, { ...body, dryRun }));
   const moves = (answer.moves ?? []) as readonly MoveView[];
+  for (const warning of (answer.warnings ?? []) as readonly string[]) {
+    io.writeError(`warning: ${visible(warning)}\n`);
+  }
   const isAwaited = wait && dryRun !== true && cancel !== true;
   if (output !== "json" && moves.length > 0) await printMoves(io, client, moves);
   if (isAwaited) await follow(io, client, moves);

@@ -4,9 +4,13 @@
  * An order that would take the majority away is refused, unless it is forced. The last voter with data stays,
  * forced or not: nothing would be left to come back to.
  *
+ * A live member is drained first, and removed once its replicas are copied (`removal_backlog.ts`). Until then, each
+ * repetition of the command is refused with `copying`. From version 20, the meta leader repeats it by itself.
+ *
  * @module
  */
 import type { NodeId } from "../../../consensus/mod.ts";
+import type { Deadline } from "../../../storage/env/mod.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { changeAccess } from "../../../sharding/cluster/access_calls.ts";
 import { goneFrom } from "../../../sharding/cluster/peer_book.ts";
@@ -17,13 +21,15 @@ import {
   shardIdOf,
 } from "../../../sharding/cluster/state/shards_state.ts";
 import type { ClusterKeeper } from "./keeper.ts";
-import { idsCalled, machineOf } from "../../../sharding/cluster/state/machines.ts";
+import { idsCalled, machineOf, votingMembers } from "../../../sharding/cluster/state/machines.ts";
 import {
+  type AcceptedPoint,
   type AdminCommand,
   type AdminOutcome,
   leaderLayouts,
   type Member,
   refused,
+  type RemoveCommand,
 } from "../../../sharding/cluster/state/member.ts";
 import {
   type EventText,
@@ -35,8 +41,10 @@ import {
   type AdminGroup,
   type ClusterParts,
   groupsOf,
+  isCounted,
   type KnownGroup,
   knownGroupsOf,
+  type MetaProposer,
   proposeMeta,
   shardGroupsOf,
   shardsOf,
@@ -45,6 +53,14 @@ import { cancelMoves, orderMoves } from "../../../sharding/placement/placement_o
 import { isFullyReplicated, partlyReplicated } from "../../../sharding/placement/leader_layout.ts";
 import { giveUp } from "../../../sharding/placement/shard_recovery.ts";
 import { reshard } from "../../../sharding/placement/reshard_order.ts";
+import {
+  expectedLayoutOf,
+  recordOfAcceptance,
+} from "../../../sharding/cluster/state/expected_layout.ts";
+import { findAvoidablePoints } from "../../../sharding/placement/failure_points.ts";
+import { settledGroups } from "./predicted_groups.ts";
+import { backlogOf, backlogText, hasBegun, type RemovalBacklog } from "./removal_backlog.ts";
+import { clusterView } from "./view.ts";
 import { expectedMetaVoters, isReachable, reservesOf } from "./voter_choice.ts";
 
 /** Asks the leader of a group to hand over to a node. */
@@ -57,6 +73,8 @@ const transferCountMax = 32;
 /** Longest wait for a reserve to get its votes. */
 const voteWaitMsMax = 4_000;
 const votePollMs = 50;
+/** Time for one attempt to finish a removal, during which the keeper does nothing else. */
+const finishMsMax = 2_000;
 
 /** Dependencies of admin commands. */
 export interface AdminContext {
@@ -86,7 +104,11 @@ export async function runAdminCommand(
         return refused("invalid", `${name} must be a non-negative integer`);
       }
       const refusal = leaderLayout === undefined ? undefined : whyNoLayout(parts, leaderLayout);
-      return refusal ?? await proposeMeta(parts, command, options);
+      if (refusal !== undefined) return refusal;
+      if (command.acceptsLayout !== true) return await proposeMeta(parts, command, options);
+      const acceptedPoints = lastingPointsOf(parts);
+      const { settings } = command;
+      return await proposeMeta(parts, { kind: "set", settings, acceptedPoints }, options);
     }
     case "access":
       return await changeAccess(parts, command.change, options);
@@ -111,6 +133,7 @@ export async function runAdminCommand(
     case "transfer":
       return await transfer(context, command.to, options);
     case "remove":
+      return await remove(parts, command, options);
     case "promote":
     case "failover":
     case "drain":
@@ -121,6 +144,127 @@ export async function runAdminCommand(
       return await onMember(context, { command, member }, options);
     }
   }
+}
+
+/** Takes the next step of a removal whose command may have been interrupted. @throws {ConsensusError} */
+export async function continueRemoval(parts: ClusterParts): Promise<void> {
+  const member = parts.machine.state.members.find(({ isRemoving }) => isRemoving);
+  if (member === undefined) return;
+  const { name, nodeId } = member;
+  const deadlineMs = parts.clock.monotonicMs() + finishMsMax;
+  await remove(parts, { kind: "remove", name, nodeId, isForced: false }, { deadlineMs });
+}
+
+/** Drains a member whose removal has a backlog. Returns `copying`, or the refusal of the removal. */
+export async function copyFirst(
+  parts: ClusterParts,
+  { command, backlog, proposer }: {
+    readonly command: RemoveCommand;
+    readonly backlog: RemovalBacklog;
+    readonly proposer: MetaProposer;
+  },
+  options: Deadline,
+): Promise<AdminOutcome> {
+  const member = memberOfName(parts.machine.state, command.name);
+  if (member !== undefined && !hasBegun(parts, command)) {
+    const drain = {
+      kind: "drain",
+      nodeId: member.nodeId,
+      isDraining: true,
+      isEmptying: true,
+    } as const;
+    const mark = parts.mark.version >= 20 && { isRemoving: true } as const;
+    const outcome = whyNoCopying(parts, command, backlog) ??
+      await proposer.propose({ ...drain, ...mark }, options);
+    if (!outcome.isDone) return outcome;
+  }
+  return stillCopying(command, backlogText(backlog));
+}
+
+/** Returns the refusal of a removal that would begin with a copy, or `undefined`. */
+export function whyNoCopying(
+  parts: ClusterParts,
+  command: RemoveCommand,
+  backlog: RemovalBacklog,
+): AdminOutcome | undefined {
+  if (hasBegun(parts, command)) return undefined;
+  const other = parts.machine.state.members.find(({ isRemoving }) => isRemoving);
+  if (other !== undefined) return refused("changing", `${other.name} is still being removed`);
+  const why = whyNotRemovable(parts, command);
+  // A change of the voters will end, and the only replica of a placed shard can move.
+  const passing = ["changing", ...backlog.shards.length > 0 ? ["last_voter"] : []];
+  if (why?.isDone === false && !passing.includes(why.code)) return why;
+  if (backlog.blockedShards.length === 0) return undefined;
+  const advice = "bring such a node back, or use --force to remove it without a copy";
+  return refused("no_target", `Cannot empty ${command.name}: ${backlogText(backlog)}; ${advice}`);
+}
+
+async function remove(
+  parts: ClusterParts,
+  command: RemoveCommand,
+  options: Deadline,
+): Promise<AdminOutcome> {
+  const { name, isForced } = command;
+  const { state } = parts.machine;
+  const member = memberOfName(state, name);
+  if (member === undefined || member.nodeId !== (command.nodeId ?? member.nodeId)) {
+    // The caller repeats a command that has taken effect meanwhile.
+    const gone = state.leaving.findLast((one) => one.name === name);
+    const isRepeated = gone !== undefined && (gone.isRemoving || isCounted(parts, gone.nodeId));
+    if (isRepeated) return { isDone: true, nodeId: gone.nodeId };
+    return refused("unknown_member", `${name} is not a member`);
+  }
+  // Looked up before the first wait: the command counts only for this state.
+  const behindId = lastRemovedId(state);
+  const hasReserves = state.shards?.replicaCount === undefined && reservesOf(parts).length > 0;
+  const loading = hasReserves && !isForced ? await loadingMembers(parts, options) : [];
+  const why = isForced || backlogOf(parts, command, loading) !== undefined
+    ? undefined
+    : whyNotRemovable(parts, command) ?? await whyNotConfirmed(parts, command, options);
+  // During that wait, the balancer may have given it a shard, or an operator may have cancelled the removal.
+  if (
+    command.nodeId !== undefined &&
+    memberOfId(parts.machine.state, member.nodeId)?.isEmptying !== true
+  ) {
+    return refused("changing", `${name} is no longer being removed`);
+  }
+  const backlog = backlogOf(parts, command, loading);
+  if (backlog !== undefined) {
+    const proposer: MetaProposer = { propose: (drain) => proposeMeta(parts, drain, options) };
+    return await copyFirst(parts, { command, backlog, proposer }, options);
+  }
+  const refusal = isForced ? whyNotRemovable(parts, command) : why;
+  if (refusal?.isDone === false) {
+    return hasBegun(parts, command) && !isForced ? stillCopying(command, refusal.reason) : refusal;
+  }
+  const { nodeId } = member;
+  const reason = isForced ? "forced by an operator" : "requested by an operator";
+  const outcome = await proposeMeta(parts, { kind: "remove", nodeId, reason, behindId }, options);
+  // The meta leader's own attempt may have come first.
+  const isGone = member.isRemoving === true && parts.machine.state.removedIds.includes(nodeId);
+  return isGone ? { isDone: true, nodeId } : outcome;
+}
+
+function stillCopying({ name }: RemoveCommand, why: string): AdminOutcome {
+  return refused("copying", `${name} is being removed, and must keep running: ${why}`);
+}
+
+/** Returns the names of the members that have not caught up. */
+async function loadingMembers(parts: ClusterParts, options: Deadline): Promise<string[]> {
+  const { members } = await clusterView(parts, options);
+  return members.filter(({ state }) => state === "joining").map(({ name }) => name);
+}
+
+/** Returns the failure points that the status would report once all nodes are up, and all moves have ended. */
+function lastingPointsOf(parts: ClusterParts): AcceptedPoint[] {
+  const { state } = parts.machine;
+  const groups = settledGroups(parts, { state, isUp: () => true });
+  const { areShardsTolerant } = expectedLayoutOf({
+    ...state,
+    layoutRecord: recordOfAcceptance(state, []),
+  });
+  return findAvoidablePoints(groups, votingMembers(state.members), { areShardsTolerant })
+    .map(({ kind, name, metaGroup }) => ({ kind, name, metaGroup }));
 }
 
 /** Returns the refusal of a layout of the leaders that cannot take effect, or `undefined`. */
@@ -141,7 +285,7 @@ async function onMember(
   { command, member }: {
     command: Extract<
       AdminCommand,
-      { kind: "remove" | "promote" | "failover" | "drain" | "undrain" }
+      { kind: "promote" | "failover" | "drain" | "undrain" }
     >;
     member: Member;
   },
@@ -150,15 +294,6 @@ async function onMember(
   const { parts } = context;
   const { nodeId } = member;
   switch (command.kind) {
-    case "remove": {
-      // Looked up before the first wait: the command counts only for this state.
-      const behindId = lastRemovedId(parts.machine.state);
-      const why = whyNotRemovable(parts, command) ??
-        (command.isForced ? undefined : await whyNotConfirmed(parts, command, options));
-      if (why !== undefined) return why;
-      const reason = command.isForced ? "forced by an operator" : "requested by an operator";
-      return await proposeMeta(parts, { kind: "remove", nodeId, reason, behindId }, options);
-    }
     case "promote":
       return await proposeMeta(
         parts,
@@ -328,7 +463,7 @@ export function serveLeadership({ calls }: ClusterParts, group: AdminGroup): voi
  */
 async function whyNotConfirmed(
   parts: ClusterParts,
-  command: Extract<AdminCommand, { kind: "remove" }>,
+  command: RemoveCommand,
   { deadlineMs }: { readonly deadlineMs: number },
 ): Promise<AdminOutcome | undefined> {
   const isEnough = (ids: readonly NodeId[]): boolean => {
@@ -342,7 +477,7 @@ async function whyNotConfirmed(
 /** Returns the refusal of a removal, or `undefined`. @param responders If given, no other member counts as alive. */
 export function whyNotRemovable(
   parts: ClusterParts,
-  command: Extract<AdminCommand, { kind: "remove" }>,
+  command: RemoveCommand,
   responders?: readonly NodeId[],
 ): AdminOutcome | undefined {
   // In each group that goes on without it, a machine has one vote.

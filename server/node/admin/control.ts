@@ -7,12 +7,7 @@
  */
 import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 import { activeSwitchover } from "../../../sharding/cluster/state/switchover_state.ts";
-import {
-  type ClockView,
-  type NodeId,
-  PeerCallError,
-  type RoleChange,
-} from "../../../consensus/mod.ts";
+import { type ClockView, PeerCallError, type RoleChange } from "../../../consensus/mod.ts";
 import { toCallError } from "../../../sharding/shard/model/failures.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { AccessCopy } from "../../../sharding/cluster/access_calls.ts";
@@ -21,7 +16,13 @@ import {
   emptyAccess,
   isOfSecrets,
 } from "../../../sharding/cluster/state/access_state.ts";
-import { type AdminContext, runAdminCommand, serveLeadership } from "./admin_commands.ts";
+import {
+  type AdminContext,
+  continueRemoval,
+  copyFirst,
+  runAdminCommand,
+  serveLeadership,
+} from "./admin_commands.ts";
 import { campaignAlong } from "./leader_affinity.ts";
 import { serveAdmission } from "../../../sharding/placement/admission.ts";
 import type { Deadline, JobState } from "../../../storage/env/mod.ts";
@@ -31,21 +32,21 @@ import { LayoutPlanner } from "../../../sharding/placement/layout_planner.ts";
 import { serveClaims } from "../../../sharding/cluster/bootstrap/founding.ts";
 import { ClusterJournal } from "../../../sharding/cluster/journal.ts";
 import { ClusterKeeper } from "./keeper.ts";
-import { idsCalled, isThread } from "../../../sharding/cluster/state/machines.ts";
+import { isThread } from "../../../sharding/cluster/state/machines.ts";
 import type {
   AdminCommand,
   AdminOutcome,
   ClusterAdmin,
   ClusterView,
   PreviewedCommand,
+  RemoveCommand,
+  RunOptions,
 } from "../../../sharding/cluster/state/member.ts";
 import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
 import {
   type AdminGroup,
   type ClusterParts,
-  hasLeft,
   proposeMeta,
-  shardGroupsOf,
 } from "../../../sharding/cluster/parts.ts";
 import { goneFrom, PeerBook } from "../../../sharding/cluster/peer_book.ts";
 import { serveRecovery } from "../../../sharding/placement/shard_recovery.ts";
@@ -58,6 +59,8 @@ import { serveJoins } from "./joins.ts";
 import { EventRecorder } from "./events.ts";
 import { preview } from "./preview.ts";
 import { dailyCountOf, undoEventsPerDayMax } from "../../../sharding/cluster/state/event_limit.ts";
+import { backlogOf } from "./removal_backlog.ts";
+import { followRemoval } from "./removal_wait.ts";
 import { ClusterStatus } from "./status.ts";
 import { StopGuard } from "./stop_guard.ts";
 
@@ -95,7 +98,10 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#parts = parts;
     this.stopGuard = new StopGuard(parts, this);
     const balancer = new Balancer(parts, (options) => this.shards(options));
-    this.#keeper = new ClusterKeeper(parts, balancer);
+    this.#keeper = new ClusterKeeper(parts, {
+      look: (lostSinceMs) => balancer.look(lostSinceMs).then(() => continueRemoval(parts)),
+      loads: (options) => balancer.loads(options),
+    });
     this.#planner = new LayoutPlanner(parts);
     this.#peers = new PeerBook(parts);
     this.#access = new AccessCopy(parts);
@@ -247,11 +253,37 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     return preview(this.#parts, command);
   }
 
-  async run(command: AdminCommand, { deadlineMs }: Deadline): Promise<AdminOutcome> {
+  run(command: AdminCommand, options: RunOptions): Promise<AdminOutcome> {
+    const parts = this.#parts;
+    if (command.kind === "set" && command.acceptsLayout && parts.mark.version < 20) {
+      const reason = "A layout can be accepted only after the upgrade is finalized";
+      return Promise.resolve({ isDone: false, code: "upgrading", reason });
+    }
+    if (command.kind !== "remove") return this.#runAtLeader(command, options);
+    return followRemoval(
+      {
+        parts,
+        step: (command, options) => this.#removalStep(command, options),
+        shards: (options) => this.shards(options),
+        isStopped: () => this.#isStopped,
+        isRemoved: () => this.removal !== undefined,
+      },
+      command,
+      options,
+    );
+  }
+
+  /** A leader of the previous release would remove a live member at once, so this node waits for the copies. */
+  #removalStep(command: RemoveCommand, options: Deadline): Promise<AdminOutcome> {
+    const backlog = this.#parts.mark.version < 20 ? backlogOf(this.#parts, command) : undefined;
+    if (backlog === undefined) return this.#runAtLeader(command, options);
+    return copyFirst(this.#parts, { command, backlog, proposer: this }, options);
+  }
+
+  async #runAtLeader(command: AdminCommand, { deadlineMs }: Deadline): Promise<AdminOutcome> {
     const { calls, metaGroup: group } = this.#parts;
     const call = { kind: adminKind, group, question: command };
     const effect = command.kind === "access" && isOfSecrets(command.change) ? "idempotent" : "once";
-    const ids = command.kind === "remove" ? idsCalled(this.members(), command.name) : [];
     const outcome = await calls.atLeader(call, { deadlineMs, effect });
     if (outcome === null) {
       const reason = "The leader runs an older version, which does not support this operation";
@@ -261,27 +293,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
       const ids = outcome.recoveries?.map(({ shard }) => shard) ?? [];
       return await this.#areLed(ids, deadlineMs) ? outcome : { ...outcome, isChanging: true };
     }
-    if (command.kind !== "remove" || !outcome.isDone || outcome.nodeId === undefined) {
-      return outcome;
-    }
-    const hasGone = await this.#hasGone([outcome.nodeId, ...ids], deadlineMs);
-    return hasGone ? outcome : { ...outcome, isChanging: true };
-  }
-
-  /**
-   * Waits until the groups no longer need a removed node. The operator will stop it next, and until then a
-   * group may need its vote for the change. A router cannot tell.
-   */
-  async #hasGone(ids: readonly NodeId[], deadlineMs: number): Promise<boolean> {
-    const { clock } = this.#parts;
-    const isRouter = shardGroupsOf(this.#parts).length === 0;
-    while (!ids.every((nodeId) => hasLeft(this.#parts, nodeId)) && this.removal === undefined) {
-      if (isRouter || this.#isStopped || clock.monotonicMs() >= deadlineMs) {
-        return false;
-      }
-      await clock.sleep(goneLookMs);
-    }
-    return true;
+    return outcome;
   }
 
   /** Waits until some shards have leaders. */

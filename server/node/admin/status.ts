@@ -8,10 +8,12 @@ import type { LeaderView } from "../../../sharding/shard/rpc/group_calls.ts";
 import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { whyLeaderless } from "../../../sharding/cluster/journal.ts";
 import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
+import { expectedLayoutOf } from "../../../sharding/cluster/state/expected_layout.ts";
 import { JoinProgress } from "./join_progress.ts";
 import type {
   ClusterAdmin,
   ClusterEvent,
+  ExpectedLayout,
   Member,
   NonVoters,
   ShardView,
@@ -159,6 +161,10 @@ export class ClusterStatus {
 
   members(): readonly Member[] {
     return this.#parts.machine.state.members;
+  }
+
+  expectedLayout(): ExpectedLayout {
+    return expectedLayoutOf(this.#parts.machine.state);
   }
 
   nonVoters(): NonVoters {

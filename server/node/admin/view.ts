@@ -16,6 +16,10 @@ import type {
   MemberState,
   MemberView,
 } from "../../../sharding/cluster/state/member.ts";
+import {
+  expectedLayoutOf,
+  layoutRecordOf,
+} from "../../../sharding/cluster/state/expected_layout.ts";
 import { memberOfId } from "../../../sharding/cluster/state/meta_state.ts";
 import {
   type AdminGroup,
@@ -82,6 +86,7 @@ export async function clusterView(
     isChanging: knownGroupsOf(parts).some(({ isChanging }) => isChanging),
     settings: { ...state.settings, splitSizeBytes: splitSizeBytesOf(state) },
     ...state.settings.splitSizeBytes === undefined && { isSplitSizeDefault: true },
+    ...layoutRecordOf(state) && { expectedLayout: expectedLayoutOf(state) },
     ...state.shards?.replicaCount !== undefined && { replicaCount: state.shards.replicaCount },
     members: state.members.map((member) => {
       const view = memberView(parts, member, { lags, reserves });

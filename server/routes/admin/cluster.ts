@@ -6,6 +6,7 @@
  */
 import {
   type AdminCommand,
+  type ClusterAdmin,
   type ClusterEvent,
   type ClusterView,
   groupTitle,
@@ -17,6 +18,7 @@ import {
   type PreviewedCommand,
   type RecoveryView,
   reshardOutcomeOf,
+  shardsText,
   sumOf,
 } from "../../node/mod.ts";
 import { formatHostPort, parseHostPort } from "../../config/values.ts";
@@ -143,8 +145,9 @@ const orders = {
       splitSizeBytes: amount,
       splitWritesPerSecond: amount,
       leaderLayout,
+      acceptLayout: boolean,
     },
-    ({ autoReplaceAfter: autoReplaceAfterMs, ...others }) => {
+    ({ autoReplaceAfter: autoReplaceAfterMs, acceptLayout, ...others }) => {
       if (autoReplaceAfterMs && autoReplaceAfterMs < replaceAfterMsMin) {
         const message =
           "autoReplaceAfter must be at least 5s, so that a restart does not trigger a replacement";
@@ -152,8 +155,11 @@ const orders = {
       }
       const given = Object.entries({ autoReplaceAfterMs, ...others })
         .filter(([, value]) => value !== undefined);
-      if (given.length > 0) return { kind: "set", settings: Object.fromEntries(given) };
-      const names = "autoReplaceAfter, splitSizeBytes, splitWritesPerSecond or leaderLayout";
+      const settings = Object.fromEntries(given);
+      if (acceptLayout === true) return { kind: "set", settings, acceptsLayout: true };
+      if (given.length > 0) return { kind: "set", settings };
+      const names =
+        "autoReplaceAfter, splitSizeBytes, splitWritesPerSecond, leaderLayout or acceptLayout";
       throw new RequestError("invalid_request", `No setting given: specify ${names}`);
     },
   ),
@@ -228,6 +234,11 @@ export const clusterSchema = objectSchema("Cluster", {
     ),
     splitWritesPerSecond: described("integer", "Write rate that triggers a split; 0 disables it"),
     leaderLayout: wordSchema(leaderLayout),
+    "expectedLayout?": objectSchema("ExpectedLayout", {
+      voters: described("integer", "Fewer are reported as `voters_missing`"),
+      replicas: described("integer", "Fewer are reported as `replicas_missing`"),
+      acceptedFailurePoints: described(listSchema({ type: "string" }), "Such as `zone a`"),
+    }),
   }),
   replicas: described(
     "integer|null",
@@ -341,7 +352,7 @@ export const clusterRoutes = tagged("Cluster", [
       }),
       "warnings?": described(
         listSchema({ type: "string" }),
-        "Nodes and zones that the cluster cannot lose after a drain or a removal",
+        "Failure points and losses of redundancy, during or after the change",
       ),
     }),
     problems: [...writeProblems, "not_found", "refused", "changing"],
@@ -353,15 +364,26 @@ export const clusterRoutes = tagged("Cluster", [
       const { fields, commandOf } = orders[verb as ClusterVerb];
       const { value } = await exchange.readMessage({ isOptional: true });
       const command = commandOf(readFields(fields, value));
-      const { deadlineMs, context: { cluster } } = exchange;
-      const predicted = isPreviewed(command) ? cluster.preview(command) : undefined;
-      const warnings = predicted?.isDone ? predicted.warnings ?? [] : [];
+      const { deadlineMs, context: { cluster, closing } } = exchange;
+      let predicted = isPreviewed(command) ? cluster.preview(command) : undefined;
+      const patience = (): boolean =>
+        exchange.header("ankylo-timeout") === null && !closing.aborted &&
+        !exchange.request.signal.aborted;
       const outcome = predicted !== undefined && verb === "preview"
         ? predicted
-        : await cluster.run(command, { deadlineMs });
+        : await cluster.run(command, { deadlineMs, patience });
       if (outcome.isDone) {
         const { nodeId = null, isChanging, ranges, moves, recoveries } = outcome;
         const { reconciliation } = outcome;
+        const isPlan = (command.kind === "move" || command.kind === "rebalance") && command.isDry;
+        if (isPlan && moves !== undefined) {
+          const replicaCount = command.kind === "rebalance" ? command.replicaCount : undefined;
+          predicted = cluster.preview({ kind: "moves", moves, replicaCount });
+        }
+        const warnings = [
+          ...predicted?.isDone ? predicted.warnings ?? [] : [],
+          ...isPlan || verb === "preview" ? await doubtsOf(cluster, deadlineMs) : [],
+        ];
         const more = {
           ...isChanging && { changing: true },
           ...warnings.length > 0 && { warnings },
@@ -376,15 +398,26 @@ export const clusterRoutes = tagged("Cluster", [
       const { code, reason } = outcome;
       const problemCode = code === "unknown_member" || code === "unknown_shard"
         ? "not_found"
-        : code === "changing"
+        : code === "changing" || code === "copying"
         ? "changing"
         : "refused";
-      return exchange.problem(problemCode, `Operation refused: ${reason}`, { reason: code });
+      const detail = code === "copying" ? reason : `Operation refused: ${reason}`;
+      return exchange.problem(problemCode, detail, { reason: code });
     },
   }),
 ]);
 
-function isPreviewed(command: AdminCommand): command is PreviewedCommand {
+/** A prediction assumes that every connected replica works. Returns a warning if that cannot be confirmed. */
+async function doubtsOf(cluster: ClusterAdmin, deadlineMs: number): Promise<string[]> {
+  const doubtful = (await cluster.shards({ deadlineMs }))
+    .filter(({ state }) => state === "lagging" || state === "leaderless").map(({ id }) => id);
+  if (doubtful.length === 0) return [];
+  return [
+    `the effect on ${shardsText(doubtful)} is unknown: a replica lags, or there is no leader`,
+  ];
+}
+
+function isPreviewed(command: AdminCommand): command is AdminCommand & PreviewedCommand {
   return command.kind === "remove" || command.kind === "drain";
 }
 
@@ -412,6 +445,15 @@ function clusterObject(
       splitSizeIsDefault: view.isSplitSizeDefault === true,
       splitWritesPerSecond: view.settings.splitWritesPerSecond ?? 0,
       leaderLayout: view.settings.leaderLayout ?? "auto",
+      ...view.expectedLayout && {
+        expectedLayout: {
+          voters: view.expectedLayout.voterCount,
+          replicas: view.expectedLayout.replicaCount,
+          acceptedFailurePoints: view.expectedLayout.acceptedPoints.map(({ kind, name }) =>
+            `${kind} ${name}`
+          ),
+        },
+      },
     },
     replicas: view.replicaCount ?? null,
     members: view.members.filter(({ machine }) => machine === undefined).map((first) => {

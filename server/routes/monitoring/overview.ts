@@ -347,7 +347,13 @@ function overviewOf(
     ...!isOperator && { waiting: null },
   }));
   const nonVoters = cluster.nonVoters();
-  const tolerance = toleranceOf({ nodes, shards, told, nonVoters });
+  const tolerance = toleranceOf({
+    nodes,
+    shards,
+    told,
+    nonVoters,
+    expected: cluster.expectedLayout(),
+  });
   const isBlocked = figures.some((one) => one.cannotStore) && tolerance.spareCount < 0;
   const canWrite = !isBlocked && shards.every(({ leader }) => leader !== undefined) &&
     shardsWithoutOracle({ shards, told }).length === 0;

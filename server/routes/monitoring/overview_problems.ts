@@ -185,9 +185,7 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
       `--query-plus differs between nodes: ${values.join(", ")}`,
     );
   }
-  for (const { nodes, detail } of facts.tolerance?.avoidable ?? []) {
-    add("single_point_of_failure", nodes, detail);
-  }
+  found.push(...facts.tolerance?.problems ?? []);
   found.push(...credentialProblems(facts), ...switchoverProblems(facts), ...fencingProblems(facts));
   found.push(...standbyProblems(facts), ...quotaProblems(facts), ...jobProblems(facts, found));
   const rankOf = (code: Finding["code"]) => problemCodes.indexOf(code);

@@ -4,11 +4,13 @@
  * @module
  */
 import {
+  type ClusterAdmin,
   type FailurePoint,
   failurePointText,
   findAvoidablePoints,
   findFailurePoints,
   type NonVoters,
+  shardsText,
   type ShardView,
   spareCountOf,
   type VotingGroup,
@@ -27,6 +29,7 @@ export interface ToleranceFacts {
   readonly shards: readonly ShardView[];
   /** Data nodes and witnesses that do not vote, although their role would let them. */
   readonly nonVoters: NonVoters;
+  readonly expected: ReturnType<ClusterAdmin["expectedLayout"]>;
   /** By the name of a thread. */
   readonly told: ReadonlyMap<string, { readonly cannotStore?: boolean }>;
 }
@@ -36,8 +39,14 @@ export interface Tolerance {
   /** Further node failures that every group survives; negative if one has stopped. */
   readonly spareCount: number;
   readonly cannotLose: readonly FailurePoint[];
-  /** The failure points that an operator would not expect, as the parts of a problem. */
-  readonly avoidable: readonly { readonly nodes: readonly string[]; readonly detail: string }[];
+  readonly problems: readonly LayoutProblem[];
+}
+
+/** A way in which a layout falls short even with all nodes up. A node that is down is a problem of its own. */
+export interface LayoutProblem {
+  readonly code: "voters_missing" | "replicas_missing" | "single_point_of_failure";
+  readonly nodes: readonly string[];
+  readonly detail: string;
 }
 
 /** The schema of `cannotLose`. */
@@ -52,7 +61,8 @@ export const failurePointsSchema: ReturnType<typeof described> = described(
 );
 
 /** Returns the tolerance of a cluster. */
-export function toleranceOf({ nodes, shards, nonVoters, told }: ToleranceFacts): Tolerance {
+export function toleranceOf(facts: ToleranceFacts): Tolerance {
+  const { nodes, shards, nonVoters, told, expected } = facts;
   const voting = nodes.filter(({ role }) => role === "data" || role === "witness");
   const canStore = (thread: string) => told.get(thread)?.cannotStore !== true;
   const meta: VotingGroup = {
@@ -82,10 +92,52 @@ export function toleranceOf({ nodes, shards, nonVoters, told }: ToleranceFacts):
   return {
     spareCount: Math.min(...groups.map(spareCountOf)),
     cannotLose: findFailurePoints(groups),
-    avoidable: findAvoidablePoints(groups, voting).map((point) => ({
-      nodes: voting.filter(({ name, zone }) => (point.kind === "node" ? name : zone) === point.name)
-        .map(({ name }) => name),
-      detail: `Even with all nodes up, ${failurePointText(point)}`,
-    })),
+    problems: [
+      ...missingVoters(groups, facts),
+      ...missingReplicas(facts),
+      ...findAvoidablePoints(groups, voting, expected).map((point): LayoutProblem => ({
+        code: "single_point_of_failure",
+        nodes: voting.filter(({ name, zone }) =>
+          (point.kind === "node" ? name : zone) === point.name
+        )
+          .map(({ name }) => name),
+        detail: `Even with all nodes up, ${failurePointText(point)}`,
+      })),
+    ],
   };
+}
+
+/** The voters of a placed shard are its replicas, so only the other groups are judged. */
+function missingVoters(
+  groups: readonly VotingGroup[],
+  { nonVoters, expected: { voterCount } }: ToleranceFacts,
+): LayoutProblem[] {
+  const counts = groups.filter(({ shard }) => shard === undefined || nonVoters.byShard.has(shard))
+    .map(({ voters }) => voters.length);
+  const fewest = Math.min(...counts);
+  if (fewest >= voterCount) return [];
+  const detail = `The cluster has ${fewest} of the expected ${voterCount} voters`;
+  return [{ code: "voters_missing", nodes: [], detail }];
+}
+
+function missingReplicas(
+  { nodes, shards, nonVoters, expected: { replicaCount } }: ToleranceFacts,
+): LayoutProblem[] {
+  const dataNodes = new Set(nodes.filter(({ role }) => role === "data").map(({ name }) => name));
+  const countOf = ({ id, replicas }: ShardView): number => {
+    const complete = replicas.filter(({ node, move, isAlive, lagMs }) => {
+      const isLoading = isAlive && lagMs === undefined && nonVoters.byShard.get(id)?.includes(node);
+      return move !== "coming" && !isLoading;
+    });
+    return dataNodes.intersection(new Set(complete.map(({ node, machine = node }) => machine)))
+      .size;
+  };
+  const short = shards.filter((shard) => countOf(shard) < replicaCount);
+  return [...Map.groupBy(short, countOf)].map(([count, some]) => ({
+    code: "replicas_missing",
+    nodes: [],
+    detail: `Only ${count} of the expected ${replicaCount} replicas of ${
+      shardsText(some.map(({ id }) => id))
+    } ${count === 1 ? "exists" : "exist"}`,
+  }));
 }

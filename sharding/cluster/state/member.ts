@@ -60,6 +60,8 @@ export interface Member extends MemberIntroduction {
   readonly isDraining: boolean;
   /** Set while a node that drains is to give up its placed shards, too. */
   readonly isEmptying?: boolean;
+  /** Set while the meta leader is to remove the node once it is empty. Known since version 20. */
+  readonly isRemoving?: true;
   /** The end of its log at its last start: see `log_ends.ts`. Absent until the node has taken part. */
   readonly logEnd?: number;
   /** Whether it had a root token at its last start. Announced since version 20. */
@@ -78,7 +80,8 @@ export type MemberState =
   | "removed";
 
 /** The operators' view of a member. */
-export interface MemberView extends Omit<Member, "nonce" | "isExpected" | "isEmptying" | "logEnd"> {
+export interface MemberView
+  extends Omit<Member, "nonce" | "isExpected" | "isEmptying" | "isRemoving" | "logEnd"> {
   readonly state: MemberState;
   /** Set if it has no vote in the meta group or in unplaced shards, until another node gives one up. */
   readonly isReserve?: boolean;
@@ -116,6 +119,8 @@ export interface ClusterView {
   readonly settings: ClusterSettings;
   /** Set if no operator has chosen the split size in `settings`. */
   readonly isSplitSizeDefault?: boolean;
+  /** Set once a member was removed, or an operator has accepted the layout. */
+  readonly expectedLayout?: ExpectedLayout;
   /** Replicas of each shard; undefined while all nodes with data hold all shards. */
   readonly replicaCount?: number;
   readonly members: readonly MemberView[];
@@ -243,6 +248,25 @@ export interface ClusterSettings {
   readonly adoptedArchive?: string;
 }
 
+/** A node or zone that the cluster cannot lose, with an operator's consent. */
+export interface AcceptedPoint {
+  readonly kind: "node" | "zone";
+  readonly name: string;
+  /** True if the consent includes the meta group. */
+  readonly metaGroup: boolean;
+}
+
+/** What a cluster must have to be healthy (`expected_layout.ts`). A count of 0 demands nothing. */
+export interface ExpectedLayout {
+  /** Of the meta group, and of each shard that is not placed. */
+  readonly voterCount: number;
+  readonly replicaCount: number;
+  readonly zoneCount: number;
+  /** False if the replication factor is deliberately too low to survive a failure. */
+  readonly areShardsTolerant: boolean;
+  readonly acceptedPoints: readonly AcceptedPoint[];
+}
+
 /** The settings of a new cluster. Part of the initial replicated state, so every version must agree on them. */
 export const clusterSettingsDefault: ClusterSettings = { autoReplaceAfterMs: 0 };
 
@@ -315,6 +339,15 @@ export interface ClusterEvent {
   readonly reason: string;
 }
 
+/** Removes a member. The replicas of a live one are copied first, unless the removal is forced. */
+export interface RemoveCommand {
+  readonly kind: "remove";
+  readonly name: string;
+  readonly isForced: boolean;
+  /** Set to continue the removal of the member with this id. */
+  readonly nodeId?: NodeId;
+}
+
 /** An order of an operator. */
 export type AdminCommand =
   /** Announces a node that will join under this name. */
@@ -325,7 +358,7 @@ export type AdminCommand =
     readonly role: MemberRole;
     readonly zone: string;
   }
-  | { readonly kind: "remove"; readonly name: string; readonly isForced: boolean }
+  | RemoveCommand
   /** Removes members that are lost for good. Placed shards that had their majority there go on from a copy. */
   | { readonly kind: "give_up"; readonly names: readonly string[]; readonly isDry?: boolean }
   /** Makes a learner a voter. */
@@ -338,6 +371,8 @@ export type AdminCommand =
   | {
     readonly kind: "set";
     readonly settings: Partial<Omit<ClusterSettings, "policyHandover" | "adoptedArchive">>;
+    /** Makes the current layout the expected one. Needs version 20. */
+    readonly acceptsLayout?: true;
   }
   /** Changes tokens or quotas, or keeps a seal of the audit. */
   | { readonly kind: "access"; readonly change: AccessChange }
@@ -365,7 +400,9 @@ export type AdminCommand =
 
 /** A command whose effect on fault tolerance can be predicted. */
 export type PreviewedCommand =
-  | Extract<AdminCommand, { kind: "remove" }>
+  | RemoveCommand
+  /** The plan of a `move` or a `rebalance`. */
+  | { readonly kind: "moves"; readonly moves: readonly MoveView[]; readonly replicaCount?: number }
   | { readonly kind: "drain"; readonly name: string; readonly isEmptying?: boolean };
 
 /** The names of the data nodes and witnesses that do not vote: reserves, and nodes that are still joining. */
@@ -395,8 +432,18 @@ export type AdminOutcome =
     /** Of a preview: the failure points that the command creates. */
     readonly warnings?: readonly string[];
   }
-  /** Nothing was changed. Codes: `unknown_member`, `already_there`, `last_voter`, `unsafe`, `changing`… */
+  /**
+   * Nothing was changed. Codes: `unknown_member`, `already_there`, `last_voter`, `unsafe`, `changing`… Only after
+   * `copying`, a removal has begun: its member is drained, and must keep running.
+   */
   | { readonly isDone: false; readonly code: string; readonly reason: string };
+
+/** The time limit of a command. */
+export interface RunOptions {
+  readonly deadlineMs: number;
+  /** While it returns true, a removal waits beyond the deadline. */
+  readonly patience?: () => boolean;
+}
 
 /** The server's access to the cluster. */
 export interface ClusterAdmin {
@@ -469,10 +516,11 @@ export interface ClusterAdmin {
   ): Promise<boolean>;
   /** Returns the members that lack a vote, without asking other nodes. */
   nonVoters(): NonVoters;
+  expectedLayout(): ExpectedLayout;
   /** Predicts the outcome of a command from what this node knows. Changes nothing. */
   preview(command: PreviewedCommand): AdminOutcome;
   /** Runs an order at the meta leader. @throws {ShardError} `no_leader`, `outcome_unknown`. */
-  run(command: AdminCommand, options: { readonly deadlineMs: number }): Promise<AdminOutcome>;
+  run(command: AdminCommand, options: RunOptions): Promise<AdminOutcome>;
 }
 
 /** Returns the outcome of a rejected admin operation. */

@@ -21,8 +21,17 @@ import {
   withImport,
 } from "./imported_configuration.ts";
 import { dailyCountOf } from "./event_limit.ts";
+import {
+  type LayoutRecord,
+  layoutRecordOf,
+  recordOfAcceptance,
+  recordOfRaise,
+  recordOfRemoval,
+  replicationFactorOf,
+} from "./expected_layout.ts";
 import { isThread, membersCalled } from "./machines.ts";
 import {
+  type AcceptedPoint,
   type AdminOutcome,
   type ClusterEvent,
   type ClusterSettings,
@@ -94,6 +103,8 @@ export interface MetaState extends RoleState {
   readonly retryScope?: RetryScope;
   /** Replicas that each shard was to have when the cluster was made; absent for one on each node with data. */
   readonly replicaCount?: number;
+  /** Read it with `expectedLayoutOf`. Known since version 20. */
+  readonly layoutRecord?: LayoutRecord;
   /** Absent while the cluster has the shards with which it was made. */
   readonly shards?: ShardsState;
   /** Absent until the layout of the leaders has first changed without a setting. */
@@ -177,8 +188,14 @@ export type MetaCommand =
     readonly spareId: NodeId;
     readonly reason: string;
   }
-  | { readonly kind: "drain"; readonly nodeId: NodeId } & Pick<Member, "isDraining" | "isEmptying">
-  | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> }
+  | { readonly kind: "drain"; readonly nodeId: NodeId }
+    & Pick<Member, "isDraining" | "isEmptying" | "isRemoving">
+  | {
+    readonly kind: "set";
+    readonly settings: Partial<ClusterSettings>;
+    /** Accepts the current layout, with these failure points. Known since version 20. */
+    readonly acceptedPoints?: readonly AcceptedPoint[];
+  }
   /** Known since version 16. */
   | { readonly kind: "leaders"; readonly choice: LeaderChoice; readonly reason: string }
   | {
@@ -327,11 +344,30 @@ export interface MetaApplied {
 /** Applies a command. @param atMicros The time in the header of its log entry. */
 export function applyMeta(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
   try {
-    return applied(state, command, atMicros);
+    const result = applied(state, command, atMicros);
+    const layoutRecord = layoutRecordAfter(command, { before: state, after: result.state });
+    return layoutRecord ? { ...result, state: { ...result.state, layoutRecord } } : result;
   } catch (error) {
     if (!(error instanceof MetaRefusedError)) throw error;
     return { state, outcome: { isDone: false, code: error.code, reason: error.message } };
   }
+}
+
+/** Returns the new record of the layout, if a command changes it. */
+function layoutRecordAfter(
+  command: MetaCommand,
+  { before, after }: Readonly<Record<"before" | "after", MetaState>>,
+): LayoutRecord | undefined {
+  if ((after.finalizedProtocol ?? 0) < 20) return undefined;
+  if (command.kind === "finalize") return layoutRecordOf(after);
+  if (command.kind === "set" && command.acceptedPoints !== undefined) {
+    return recordOfAcceptance(after, command.acceptedPoints);
+  }
+  if (lastRemovedId(after) !== lastRemovedId(before)) return recordOfRemoval(before);
+  const isRebalance = command.kind === "place" && command.change.step === "move" &&
+    command.change.pins === "none";
+  const isRaised = isRebalance && replicationFactorOf(after) > replicationFactorOf(before);
+  return isRaised ? recordOfRaise(after) : undefined;
 }
 
 function applied(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
@@ -462,7 +498,10 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     }
     case "set": {
       const settings = { ...state.settings, ...command.settings };
-      const reason = JSON.stringify(command.settings);
+      const reason = JSON.stringify({
+        ...command.settings,
+        ...command.acceptedPoints && { acceptLayout: true },
+      });
       // Setting a layout releases the leaders that an operator has placed.
       const isReleased = "leaderLayout" in command.settings &&
         state.leaderChoice?.cause === "operator";
@@ -721,11 +760,14 @@ function changeMember(
       return done(withEvent(promoted, text("promote", name, command.reason), atMicros), nodeId);
     }
     case "drain": {
-      const { isDraining, isEmptying } = command;
-      const drained = membersCalled(state.members, name).map(({ isEmptying: _, ...kept }) => (
-        { ...kept, isDraining, ...isEmptying && { isEmptying } }
+      const { isDraining, isEmptying, isRemoving } = command;
+      const drained = membersCalled(state.members, name).map((
+        { isEmptying: _, isRemoving: __, ...kept },
+      ) => (
+        { ...kept, isDraining, ...isEmptying && { isEmptying }, ...isRemoving && { isRemoving } }
       ));
-      const reason = `requested by an operator${isEmptying ? ", with its shards" : ""}`;
+      const purpose = isRemoving ? ", to remove it" : isEmptying ? ", with its shards" : "";
+      const reason = `requested by an operator${purpose}`;
       const event = text(isDraining ? "drain" : "undrain", name, reason);
       return done(withEvent(drained.reduce(withMember, state), event, atMicros), nodeId);
     }

@@ -83,6 +83,13 @@ export class MemoryCluster implements ClusterAdmin {
   readonly commands: AdminCommand[] = [];
 
   nonVoters: ClusterAdmin["nonVoters"] = () => ({ meta: [], byShard: new Map() });
+  expectedLayout: ClusterAdmin["expectedLayout"] = () => ({
+    voterCount: 0,
+    replicaCount: 0,
+    zoneCount: 0,
+    areShardsTolerant: true,
+    acceptedPoints: [],
+  });
   preview: ClusterAdmin["preview"] = () => ({ isDone: true });
 
   /** Another node leads the data from now on. */

@@ -271,3 +271,45 @@ Deno.test("cluster-settings without a setting shows them", async () => {
     });
   });
 });
+
+const placedCluster = {
+  node: "n1",
+  role: "data",
+  replicas: 3,
+  members: [{ ...member, name: "n4", alive: true, role: "data", shardCount: 2 }],
+};
+
+Deno.test("ankylo remove repeats its request until the member can be stopped, and says why", async () => {
+  const refusal = (status: number, problem: object) =>
+    Response.json({ status, ...problem }, { status });
+  const copying = { code: "changing", reason: "copying", detail: "n3 is full" };
+  const answers = [
+    Response.json({ done: true, nodeId: 4, moves: [] }),
+    refusal(409, copying),
+    refusal(409, copying),
+    refusal(504, { code: "outcome_unknown", detail: "The leader is lost" }),
+    Response.json({ done: true, nodeId: 4, changing: true }),
+    Response.json({ done: true, nodeId: 4 }),
+  ];
+  const answer = ({ method }: { method: string }) =>
+    (method === "POST" && answers.shift()) ||
+    Response.json({ ...placedCluster, count: 0, shards: [] });
+  await withStub(answer, async (run) => {
+    const { exitCode, stdout, stderr } = await run(["remove", "n4", "-o", "json"]);
+    deepEqual([exitCode, JSON.parse(stdout), answers], [0, { done: true, nodeId: 4 }, []]);
+    match(stderr, /^waiting: n3 is full\nwaiting: The leader is lost\nwaiting: .* keep running\n$/);
+  });
+});
+
+Deno.test("ankylo remove does not let a node of 0.6.0 drop the replicas of a live member", async () => {
+  const answer = ({ method }: { method: string }) =>
+    Response.json(method === "POST" ? { done: true, nodeId: 4 } : placedCluster);
+  await withStub(answer, async (run, sent) => {
+    for (const flags of [[], ["--dry-run"]]) {
+      const { exitCode, stderr } = await run(["remove", "n4", ...flags]);
+      equal(exitCode, 1);
+      match(stderr, /drain n4 --shards/);
+    }
+    equal(sent.some(({ path }) => path.endsWith("/remove")), false);
+  });
+});

@@ -259,9 +259,7 @@ Deno.test("A thread is emptied and removed alone", long, async () => {
   await using cluster = await threadedCluster({ a: 3 }, { shardCount: 3 });
   await spread(cluster);
   const remove = { kind: "remove", name: "a.3", isForced: false } as const;
-  match(await refusalOf(cluster, remove), /^last_voter/);
-  await settle(cluster, { kind: "drain", name: "a.3", isEmptying: true });
-  await cluster.until(() => servingAt(cluster, "a.3").length === 0);
+  match(await refusalOf(cluster, { ...remove, isForced: true }), /^last_voter/);
   equal(await refusalOf(cluster, remove), "done");
   cluster.kill("a.3");
   equal(namesIn(cluster), "a a.2");

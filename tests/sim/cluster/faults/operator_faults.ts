@@ -6,7 +6,15 @@
 import { metaGroupId } from "../../../../sharding/cluster/directory/data_folder.ts";
 import { quiet } from "../../crashes/script.ts";
 import { firstPort } from "../sim_member.ts";
-import { administer, anyOf, type Faults, isIntact, sleep, sleepExactly } from "./fault.ts";
+import {
+  administer,
+  anyOf,
+  type ClusterNemesis,
+  type Faults,
+  isIntact,
+  sleep,
+  sleepExactly,
+} from "./fault.ts";
 import { drawShardGroup, transferGroup } from "./transfers.ts";
 
 export const operatorFaults: Faults = {
@@ -40,12 +48,7 @@ export const operatorFaults: Faults = {
     const { members } = nemesis;
     if (members.length <= 3 || !await isIntact(nemesis)) return;
     const removed = members[nemesis.random.below(members.length)];
-    const isDone = await administer(nemesis, {
-      kind: "remove",
-      name: removed.name,
-      isForced: false,
-    });
-    if (!isDone) return;
+    if (!await remove(nemesis, removed.name)) return;
     await sleep(nemesis, 1_000);
     removed.kill();
     members.splice(members.indexOf(removed), 1);
@@ -60,8 +63,7 @@ export const operatorFaults: Faults = {
     const first = nemesis.random.below(others.length);
     const removed = [others[first], others[(first + 1) % others.length]];
     await Promise.all(removed.map(async (member) => {
-      const { name } = member;
-      if (!await administer(nemesis, { kind: "remove", name, isForced: false })) return;
+      if (!await remove(nemesis, member.name)) return;
       // At once: whoever was told that it is done may do so.
       member.kill();
       members.splice(members.indexOf(member), 1);
@@ -88,3 +90,17 @@ export const operatorFaults: Faults = {
     await Promise.race([quiet(vacuuming), sleep(nemesis, 3_000)]);
   },
 };
+
+/** Returns whether a member may be stopped. A slow copy is cancelled, or the removal would end during another fault. */
+async function remove(nemesis: ClusterNemesis, name: string): Promise<boolean> {
+  const isCopying = (): boolean =>
+    nemesis.members.some(({ node }) =>
+      node?.cluster.members().some((member) => member.name === name && member.isEmptying)
+    );
+  for (let count = 0; count < 3; count++) {
+    if (await administer(nemesis, { kind: "remove", name, isForced: false })) return true;
+    if (!isCopying()) return false;
+  }
+  await administer(nemesis, { kind: "undrain", name });
+  return false;
+}
