@@ -13,7 +13,7 @@
 import type { Clock, Deadline } from "../../storage/env/mod.ts";
 import type { SwitchoverState } from "../../sharding/backup/mod.ts";
 import { encryptionQuery, encryptionWarnings, withoutEncryption } from "./bucket_encryption.ts";
-import { unfencedRefusal } from "./standby/fencing_plan.ts";
+import { unfencedRefusal } from "./standby/unfenced_refusal.ts";
 import {
   olderSideError,
   type PrimaryStep,

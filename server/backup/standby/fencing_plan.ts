@@ -5,7 +5,6 @@
  */
 import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/mod.ts";
-import type { Refusal } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { timeOf } from "../archive_event.ts";
 import { findRelatives, type Relative } from "./relatives.ts";
@@ -101,11 +100,4 @@ export function planFencing(
     }
   }
   return { fenced, unfenced };
-}
-
-/** Returns the refusal of a takeover that leaves clusters unfenced. @param details One sentence for each. */
-export function unfencedRefusal(details: readonly string[]): Refusal {
-  const reason = `Two clusters could accept writes: ${details.join(", and ")}. Stop what should ` +
-    "not serve, and use --force";
-  return { code: "unfenced", reason };
 }

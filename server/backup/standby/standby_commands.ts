@@ -26,13 +26,13 @@ import {
   planFencing,
   type SurveyedRelative,
   surveyRelatives,
-  unfencedRefusal,
 } from "./fencing_plan.ts";
 import { type Assessment, assessPromotion, refusalOf } from "./promotion_check.ts";
 import { describeArchives, describeFencing, noNotices, type Notices } from "./promotion_notices.ts";
 import { replayPosition } from "./shard_imports.ts";
 import type { StandbyNode } from "./standby_node.ts";
 import type { TimelinePosition } from "./timeline_end.ts";
+import { unfencedRefusal } from "./unfenced_refusal.ts";
 
 /** The options of a promotion. */
 export interface PromotionOptions {
