@@ -245,7 +245,7 @@ groups:
         expr: ankylo_fenced > 0
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} refuses writes, because its standby was promoted"
+          summary: "{{ $labels.instance }} refuses writes, because another has taken over"
           runbook: docs/runbooks/background_jobs.md#a-cluster-is-fenced
 
       - alert: AnkyloQuotaExceeded

@@ -67,7 +67,7 @@ const table = {
   },
   fenced: {
     severity: "critical",
-    condition: "The cluster refuses writes, because its standby was promoted",
+    condition: "The cluster refuses writes, because another has taken over",
     metric: "fenced",
     metricAlerts: ["Fenced"],
     runbook: "background_jobs.md#a-cluster-is-fenced",

@@ -546,4 +546,14 @@ export const knownFailures: readonly KnownFailure[] = [
       ],
     },
   },
+  {
+    // The fixture's timeline does not show that its primary reads promotion records.
+    change: "A replaced cluster could return writable",
+    edits: {
+      "tests/server/backup/pair_archive.ts": [[
+        "putTimelineRecord(pairs.archive.store, past)",
+        "putTimelineRecord(pairs.archive.store, { ...past, answersPromotions: true })",
+      ]],
+    },
+  },
 ];
