@@ -84,8 +84,6 @@ export interface InventoryOptions {
   readonly prefix?: string;
   /** Receives the manifests. A caller that passes the same map again saves their download. */
   readonly manifests?: ManifestCache;
-  /** The names of backups that are known to be corrupt. */
-  readonly damaged?: ReadonlySet<string>;
   /** Objects that are known to be corrupt or missing. Their segments do not count. */
   readonly damagedObjects?: readonly ObjectDamage[];
   /** A listing of `prefix` that the caller has already. */
@@ -111,7 +109,7 @@ export async function readInventory(
   store: ObjectStore,
   options: InventoryOptions = {},
 ): Promise<readonly TimelineInventory[]> {
-  const { prefix = "", manifests = new Map(), damaged, examined } = options;
+  const { prefix = "", manifests = new Map(), examined } = options;
   const listing = options.listing ?? await listArchive(store, prefix);
   const { corrupt, refused } = await updateManifests(store, listing, {
     prefix,
@@ -134,7 +132,7 @@ export async function readInventory(
     isUsable(backup.segment) ? backup : { ...backup, flaw: backup.flaw ?? "it is corrupt" }
   );
   const log = listing.segments.filter(({ job }) => job === undefined);
-  const usable = backups.filter(({ flaw, name }) => flaw === undefined && !damaged?.has(name))
+  const usable = backups.filter(({ flaw }) => flaw === undefined)
     .map(({ segment }) => segment).concat(log.filter(isUsable));
   const inventory = [...listing.histories].map(([folder, history]) => {
     const ownLog = segmentsOfHistory(history.slice(-1), log);

@@ -364,7 +364,7 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a backup that was found damaged counts all the same",
     file: "server/backup/archiving/archive_jobs.ts",
-    find: " && !this.#damaged.has(name)",
+    find: "for (const one of problems) this.#observer.onDamage(one);",
     replace: "",
     tests: ["tests/server/backup/archiving/archive_jobs_test.ts"],
   },

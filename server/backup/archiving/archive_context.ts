@@ -126,6 +126,7 @@ export interface TimelineContext
   readonly store: ObjectStore;
   /** The same store, with listings that include this archiver's latest uploads. */
   readonly consistentStore?: ObjectStore;
+  readonly consistentSinceMs?: number;
   /** The timeline's folder in the archive, with a trailing "/". */
   readonly folder: string;
   /** The timeline from which the cluster was restored, or which it followed. */

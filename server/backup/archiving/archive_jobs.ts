@@ -65,9 +65,9 @@ const retryMs = 5_000;
 const surveyAgeMsMax = 3_600_000;
 const repairPauseMsMax = 3_600_000;
 const requestBackoffMs = 30_000;
-/** Expiry runs once the store has refused uploads for this long, and then at the interval. */
+/** Expiry runs once the store has refused uploads for this long, then at the interval, and after a change of policy. */
 const freeingDelayMs = 10_000;
-const freeingIntervalMs = 30_000;
+const freeingIntervalMs = 600_000;
 
 /** Runs the jobs of one timeline while this node is the archiver. */
 export class ArchiveJobs {
@@ -81,7 +81,7 @@ export class ArchiveJobs {
   /** Keeps an earlier listing from replacing a later one. */
   readonly #surveys = new Semaphore(1);
   readonly #surveyJob = new JobTracker();
-  /** The names of the backups, and the errors of the log segments, that were found corrupt. */
+  /** The errors of the log segments that a consolidation has found corrupt. */
   readonly #damaged = new Set<string>();
   /** Problems that jobs have found without failing themselves. */
   readonly #findings: Partial<Record<JobKind | "policy", string>> = {};
@@ -89,7 +89,9 @@ export class ArchiveJobs {
   #serving: Promise<void> | undefined;
   #freeing: Promise<void> | undefined;
   #nextRequestMs = 0;
-  #nextFreeingMs: number;
+  /** When the store last accepted uploads, and when expiry last ran because it did not. */
+  #acceptedAtMs: number;
+  #freedAtMs = -Infinity;
   #isSurveyStale = true;
   #fullDueMs = Infinity;
   /** The policy of the last expiry. A newly verified backup clears it, because more may expire then. */
@@ -103,7 +105,7 @@ export class ArchiveJobs {
     this.#context = context;
     this.#window = new RecoveryWindow(context, policy);
     this.#observer = { onDamage: (one) => this.#window.damaged.suspect(one), onChange() {} };
-    this.#nextFreeingMs = context.clock.monotonicMs() + freeingDelayMs;
+    this.#acceptedAtMs = context.clock.monotonicMs();
     this.#policy = policy;
     this.#queue = new JobQueue(context, (kind, onProgress) => this.#execute(kind, onProgress));
     this.#consolidator = new LogConsolidator({
@@ -166,16 +168,19 @@ export class ArchiveJobs {
     }
     const nowMs = clock.monotonicMs();
     // A short outage needs no remedy.
-    if (!this.#isStoreRefusing) this.#nextFreeingMs = nowMs + freeingDelayMs;
-    if (nowMs < this.#nextFreeingMs) return;
+    if (this.#scheduling === undefined || !this.#isStoreRefusing) this.#acceptedAtMs = nowMs;
+    const intervalMs = this.#isExpireDue ? freeingDelayMs : freeingIntervalMs;
+    if (nowMs < Math.max(this.#acceptedAtMs + freeingDelayMs, this.#freedAtMs + intervalMs)) return;
     this.#freeing ??= this.#freeSpace().finally(() => {
       this.#freeing = undefined;
-      this.#nextFreeingMs = clock.monotonicMs() + freeingIntervalMs;
+      this.#freedAtMs = clock.monotonicMs();
     });
   }
 
   /** Starts the scheduler. */
   start(): void {
+    this.#isSurveyStale = true;
+    this.#window.beginUploads();
     this.#scheduling ??= this.#runScheduler(this.#context.signal, () => true);
   }
 
@@ -247,8 +252,7 @@ export class ArchiveJobs {
         ...backup,
         atMs: backup.segment.to / 1_000,
       })),
-      isExpireDue: schedule.keepMs !== this.#expiredBy?.keepMs ||
-        schedule.keepFullCount !== this.#expiredBy?.keepFullCount,
+      isExpireDue: this.#isExpireDue,
       consolidatedAtMs: this.#lastConsolidation.atMs,
       unconsolidatedBytes: this.#context.shippedBytes - this.#lastConsolidation.shippedBytes,
       drilledAtMs: drilled && drilled.version / 1_000,
@@ -268,6 +272,12 @@ export class ArchiveJobs {
     return Math.min(waitMs, scheduledMs - nowMs);
   }
 
+  get #isExpireDue(): boolean {
+    const { schedule } = this.#policy;
+    return schedule.keepMs !== this.#expiredBy?.keepMs ||
+      schedule.keepFullCount !== this.#expiredBy?.keepFullCount;
+  }
+
   get #needsRepair(): boolean {
     const isBroken = !this.#context.coverage.isProtected || this.#findings.gather !== undefined;
     return isBroken && this.#usableBackups.some(({ kind }) => kind === "full");
@@ -282,7 +292,7 @@ export class ArchiveJobs {
 
   get #usableBackups(): readonly ListedBackup[] {
     const backups = this.#survey?.backups ?? [];
-    return backups.filter(({ flaw, name }) => flaw === undefined && !this.#damaged.has(name));
+    return backups.filter(({ flaw }) => flaw === undefined);
   }
 
   /** Lists the timeline, unless the last survey is still valid. @throws {ArchiveError} */
@@ -303,15 +313,9 @@ export class ArchiveJobs {
       this.#nowMs - atMs < surveyAgeMsMax;
     if (isValid) return;
     this.#isSurveyStale = false;
-    const before = this.#window.damaged.all;
-    await withArchiveErrors(() => this.#window.survey(this.#damaged), signal);
-    const { all } = this.#window.damaged;
-    // A corrupt backup counts again once its objects are repaired.
-    for (const { name } of before.filter(({ name }) => !all.some((one) => one.name === name))) {
-      if (!this.#damaged.delete(name.split("/").at(-2) ?? "")) continue;
-      this.#findings.verify = undefined;
-      this.#isSurveyStale = true;
-    }
+    await withArchiveErrors(() => this.#window.survey(), signal);
+    const { all, hasSuspects } = this.#window.damaged;
+    if (all.length === 0 && !hasSuspects) this.#findings.verify = undefined;
     this.#context.onSurvey?.();
   }
 
@@ -475,7 +479,6 @@ export class ArchiveJobs {
       this.#expiredBy = undefined;
     } else {
       const [problem] = problems;
-      this.#damaged.add(name);
       for (const one of problems) this.#observer.onDamage(one);
       this.#findings.verify = `${name} cannot be restored: ${problem.name}: ${problem.reason}`;
       reportEvent(eventOf("backup_failed", this.#findings.verify));

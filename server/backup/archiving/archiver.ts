@@ -63,6 +63,8 @@ export interface ArchiverWork {
   readonly claim: ArchiveClaim;
   readonly policy: ArchivePolicy;
   readonly shipping: LogShipping;
+  /** Until it is started as `jobs`, it only lists the archive on request. */
+  readonly surveys: ArchiveJobs;
   /** Undefined until the timeline is known to be this cluster's. */
   jobs: ArchiveJobs | undefined;
 }
@@ -206,12 +208,13 @@ export class Archiver {
       confirmUnfenced: () =>
         unlessAborted(claim.signal, () => node.confirmUnfenced(archive.target)),
       onVerified: () => {
-        const jobContext = withLogProgress(context, { shipping, claim }, this.#config.onVerdict);
-        work.jobs = new ArchiveJobs(jobContext, policy, node.consolidatedSizeBytesMax);
+        work.jobs = work.surveys;
         work.jobs.start();
       },
     });
-    const work: ArchiverWork = { claim, policy, shipping, jobs: undefined };
+    const jobContext = withLogProgress(context, { shipping, claim }, this.#config.onVerdict);
+    const surveys = new ArchiveJobs(jobContext, policy, node.consolidatedSizeBytesMax);
+    const work: ArchiverWork = { claim, policy, shipping, surveys, jobs: undefined };
     this.#work = work;
     this.onStateChange();
     this.#config.onVerdict?.();
@@ -220,7 +223,7 @@ export class Archiver {
       return claim.state;
     } finally {
       claim.end();
-      await work.jobs?.stop();
+      await surveys.stop();
       this.#work = undefined;
       const { position } = shipping.state;
       if (this.#stopping.signal.aborted && position > claim.state.position) {

@@ -105,7 +105,9 @@ export class Archives {
       clock,
       periodMs: jobPollMs,
       run: (): void | "idle" => {
-        for (const { work } of this.#archivers.values()) work?.jobs?.poll();
+        for (const { work } of this.#archivers.values()) {
+          if (work?.policy.isLoaded) work.surveys.poll();
+        }
         if (this.#archivers.values().every(({ work }) => work === undefined)) return "idle";
       },
     });
@@ -164,8 +166,7 @@ export class Archives {
     const { jobs, shipping: { statistics, state } } = work;
     const jobStatistics = jobs?.statistics;
     const lastDrill = jobStatistics?.lastDrill ?? state.window?.lastDrill;
-    const { spans, isCurrent = false, damaged = state.window?.damaged ?? [] } = jobs?.windowFacts ??
-      {};
+    const { spans, isCurrent, damaged } = work.surveys.windowFacts;
     const window = windowVerdict({
       spans,
       damaged,
@@ -187,14 +188,15 @@ export class Archives {
     const work = this.#archiverOf(target)?.work;
     if (work === undefined) return [];
     // Until it has listed the archive, it reports what the previous archiver has committed.
-    const threats = work.jobs?.threats ?? work.claim.state.window?.threats ?? [];
+    const threats = work.surveys.threats ?? work.claim.state.window?.threats ?? [];
     return [threats, this.#redundancy.threatTo(target) ?? []].flat();
   }
 
   /** Brings the verdict up to date. @throws {ArchiveError} */
   async reassess(target: string, news?: ArchiveNews): Promise<void> {
     await this.#redundancy.check(target);
-    await this.#archiverOf(target)?.work?.jobs?.resurvey(news);
+    const work = this.#archiverOf(target)?.work;
+    if (work?.policy.isLoaded) await work.surveys.resurvey(news);
   }
 
   /** Commits the damage that a verification has found beyond what is tracked by object. Never rejects for an outage. */

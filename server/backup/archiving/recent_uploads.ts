@@ -14,6 +14,8 @@ export interface UploadViews {
   readonly store: ObjectStore;
   /** Lists each of those uploads that still exists. */
   readonly consistentStore: ObjectStore;
+  /** The monotonic time since which uploads are remembered. */
+  readonly consistentSinceMs: number;
 }
 
 /** Returns the views of a store. */
@@ -47,5 +49,5 @@ export function withRecentUploads(inner: ObjectStore, clock: Clock): UploadViews
     if (omitted.length === 0) return listed;
     return [...listed, ...omitted].sort((left, right) => left.name < right.name ? -1 : 1);
   };
-  return { store, consistentStore };
+  return { store, consistentStore, consistentSinceMs: clock.monotonicMs() };
 }

@@ -10,6 +10,7 @@
 import { ignore } from "../../../storage/env/mod.ts";
 import {
   type ArchiveListing,
+  asCorruption,
   type DeletionNotice,
   discardMarkerName,
   ignoreArchiveError,
@@ -18,6 +19,7 @@ import {
   type ListedBackup,
   type ManifestCache,
   readInventory,
+  type Segment,
   segmentName,
   segmentsIn,
   type Span,
@@ -70,18 +72,21 @@ export class RecoveryWindow {
   readonly #context: ArchiveContext;
   readonly #policy: { readonly schedule: BackupSchedule };
   readonly #manifests: ManifestCache = new Map();
-  /** Listings may omit the last uploads of the previous archiver, which end at about this version. */
-  readonly #start: { readonly position: number; readonly atMs: number };
+  /** Listings may omit the last uploads of the previous archiver, which end at this version. */
+  #startPosition = Infinity;
+  /** The segments of the first listing, while later ones may omit some. */
+  #firstSegments: readonly Segment[] | undefined;
+  #lost: readonly Span[];
   #expected: readonly Span[];
   #survey: Survey | undefined;
 
   /** @param context Its store must have no observer. */
   constructor(context: ArchiveContext, policy: { readonly schedule: BackupSchedule }) {
-    const { window, past, position } = context.state();
+    const { window, past } = context.state();
     this.#context = context;
     this.#policy = policy;
     this.damaged = new DamagedObjects(context);
-    this.#start = { position, atMs: context.clock.monotonicMs() };
+    this.#lost = window?.lost ?? [];
     this.#expected = window?.past === past ? window?.expected ?? [] : [];
   }
 
@@ -104,6 +109,11 @@ export class RecoveryWindow {
     return isCut ? spans : this.#extended(spans, this.#context.state().position);
   }
 
+  /** Notes that all further log is uploaded by this archiver. */
+  beginUploads(): void {
+    this.#startPosition = this.#context.state().position;
+  }
+
   /** Stops expecting the versions that an expiry or an operator has deleted on purpose. */
   giveUp({ timeline, start }: Omit<DeletionNotice, "reason">): void {
     const folders = this.#survey?.timeline?.history.map(({ folder }) => folder);
@@ -113,23 +123,22 @@ export class RecoveryWindow {
       .map(({ from, to }) => ({ from: Math.max(from, since), to }));
   }
 
-  /** Lists the archive, and commits the findings. @param corrupt The names of corrupt backups. @throws {ArchiveError} */
-  async survey(corrupt: ReadonlySet<string>): Promise<void> {
+  /** Lists the archive, and commits the findings. @throws {ArchiveError} */
+  async survey(): Promise<void> {
     const context = this.#context;
     const { folder, coverage, reportEvent, clock, consistentStore: store = context.store } =
       context;
     const atMs = this.#nowMs;
     const { position } = context.state();
-    const exactFrom = context.consistentStore === undefined
-      ? Infinity
-      : clock.monotonicMs() - this.#start.atMs >= staleListingMsMax
-      ? 0
-      : this.#start.position;
+    const listedAtMs = clock.monotonicMs();
     // Cold storage and retired keys affect the oldest objects first, so that manifest is read again.
     const oldest = windowBase(this.#facts) ?? this.#survey?.backups.find(({ flaw }) => !flaw);
     if (oldest !== undefined) this.#manifests.delete(segmentName(oldest.segment));
     const listing = await listArchive(store, folder);
-    const inventory = await this.#readInventory(listing, corrupt);
+    this.#firstSegments = this.#isExactAt(listedAtMs)
+      ? []
+      : this.#firstSegments ?? listing.segments;
+    const inventory = await this.#readInventory(listing);
     const timeline = inventory.find((one) => one.folder === folder);
     const drilled = await this.#lastDrill(store, timeline);
     // A notice is written before its deletion, so it is read after the listing.
@@ -143,9 +152,11 @@ export class RecoveryWindow {
     const expected = this.#extended(this.#expected, position);
     const lost = uncoveredParts(expected, spans, windowStart(this.#facts));
     const gaps = [...timeline ? findLostLog(timeline, this.#lastDiscard(listing)) : [], ...lost];
-    const lostLog = gaps.filter(({ from, to }) =>
-      from >= exactFrom || to / 1_000 <= atMs - staleListingMsMax
-    );
+    const lostLog: Span[] = [];
+    for (const gap of gaps) {
+      if (await this.#isCertain(gap, { listing, atMs, listedAtMs })) lostLog.push(gap);
+    }
+    this.#lost = lostLog.slice(-expectedCountMax);
     this.#expected = unionOf(spans, lost).slice(-expectedCountMax);
     const survey = this.#survey = {
       atMs,
@@ -177,6 +188,32 @@ export class RecoveryWindow {
     };
   }
 
+  /** Tells whether a listing is late enough to have all uploads of earlier archivers. */
+  #isExactAt(listedAtMs: number): boolean {
+    return listedAtMs - (this.#context.consistentSinceMs ?? Infinity) >= staleListingMsMax;
+  }
+
+  /** Tells whether a gap is real, as opposed to the effect of a stale listing. */
+  async #isCertain(
+    { from, to }: Span,
+    { listing, atMs, listedAtMs }: {
+      readonly listing: ArchiveListing;
+      readonly atMs: number;
+      readonly listedAtMs: number;
+    },
+  ): Promise<boolean> {
+    const { store, consistentStore } = this.#context;
+    if (to / 1_000 <= atMs - staleListingMsMax || this.#isExactAt(listedAtMs)) return true;
+    if (consistentStore !== undefined && from >= this.#startPosition) return true;
+    if (this.#lost.some((known) => known.from <= from && from <= known.to)) return true;
+    // Unlike a listing, a GET shows for certain that the object at the start of the gap is gone.
+    const name = this.#firstSegments
+      ?.filter((one) => one.job === undefined ? one.from <= from && from < one.to : one.to === from)
+      .map((one) => segmentName(one) + (one.job === undefined ? "" : "manifest.json"))
+      .find((name) => !listing.names.has(name));
+    return name !== undefined && await store.get(name).catch(asCorruption) === undefined;
+  }
+
   /** Extends the last span to the end of the log, unless a backlog was discarded in between. */
   #extended(spans: readonly Span[], position: number): readonly Span[] {
     const last = spans.at(-1);
@@ -189,10 +226,9 @@ export class RecoveryWindow {
   /** Evaluates a listing, after checking the objects that it or any reader has given reason to doubt. */
   async #readInventory(
     listing: ArchiveListing,
-    corrupt: ReadonlySet<string>,
   ): Promise<readonly TimelineInventory[]> {
     const { store, folder, state } = this.#context;
-    const options = { prefix: folder, listing, manifests: this.#manifests, damaged: corrupt };
+    const options = { prefix: folder, listing, manifests: this.#manifests };
     const inventory = await readInventory(store, options);
     const since = windowStart(this.#facts);
     const backups = [...listing.segments, ...segmentsIn(listing.names, "verified")]
@@ -253,6 +289,7 @@ export class RecoveryWindow {
     const record: WindowRecord = {
       past,
       expected: this.#expected,
+      lost: this.#lost,
       damaged: this.damaged.all,
       threats: this.threats ?? [],
       lastDrill: this.#survey?.lastDrill ?? committed?.lastDrill,

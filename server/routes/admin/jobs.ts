@@ -189,12 +189,13 @@ export class Jobs {
           logger.log("error", "job_failed", { job: id, kind, reason });
           this.#update(id, { state: "failed", reason, finishedAt: this.#now() });
         },
-      ).finally(() => this.#running.delete(id));
+      );
     return job;
   }
 
   #update(id: string, change: Partial<Job>): void {
     const job = this.#jobs.get(id);
+    if (change.state !== undefined) this.#running.delete(id);
     if (job?.state === "running") this.#jobs.set(id, { ...job, ...change });
   }
 

@@ -51,6 +51,8 @@ export interface WindowRecord {
   readonly past: string;
   /** The versions that have been restorable, and that no expiry has given up. */
   readonly expected: readonly Span[];
+  /** The versions that are known to be lost. */
+  readonly lost: readonly Span[];
   readonly damaged: readonly ObjectDamage[];
   readonly threats: readonly string[];
   readonly lastDrill?: {

@@ -137,6 +137,38 @@ Deno.test("a listing that lacks a backup or log fails the status at once, until 
   }
 });
 
+Deno.test("a new archiver does not take a recent gap for a stale listing", async () => {
+  await using one = await BackedUp.open([..."abc"]);
+  const { cluster, cluster: { store } } = one;
+  const replaceArchiver = async (): Promise<void> => {
+    const { name } = await cluster.shipping();
+    const image = cluster.kill(name);
+    await cluster.shipping();
+    await cluster.start([[name, image]]);
+    await one.reassess();
+  };
+  await one.write();
+  const recent = (await namesIn(store, /\/log\//)).slice(-2, -1);
+  await one.run("full");
+  await replaceArchiver();
+  await damage(store, recent, "delete");
+  await one.reassess();
+  deepEqual(one.failing, ["recovery_window"]);
+  await replaceArchiver();
+  deepEqual(one.failing, ["recovery_window"]);
+});
+
+Deno.test("a gap fails the status while a restarted cluster still checks for clones", async () => {
+  await using one = await BackedUp.open();
+  const { cluster, cluster: { store } } = one;
+  await cluster.start([["a", cluster.kill("a")]]);
+  await cluster.run(3_000);
+  equal(cluster.figures().phase, "watching");
+  await damage(store, (await namesIn(store, /\/log\//)).slice(2, 3), "delete");
+  await one.reassess();
+  deepEqual([one.verdict.state, one.failing], ["threatened", ["recovery_window"]]);
+});
+
 Deno.test("a new backup does not hide the loss of the old ones, until an expiry gives them up", async () => {
   await using one = await BackedUp.open();
   const { cluster, cluster: { store, world: { scheduler } } } = one;
