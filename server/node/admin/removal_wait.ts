@@ -8,7 +8,7 @@
  */
 import { isCallFailure, type NodeId } from "../../../consensus/mod.ts";
 import { type ClusterParts, hasLeft, shardGroupsOf } from "../../../sharding/cluster/parts.ts";
-import { idsCalled } from "../../../sharding/cluster/state/machines.ts";
+import { idsCalled, votingMembers } from "../../../sharding/cluster/state/machines.ts";
 import {
   type AdminOutcome,
   refused,
@@ -49,6 +49,7 @@ export async function followRemoval(
     context.isStopped() || (clock.monotonicMs() >= deadlineMs && !isPatient());
   const ids = idsCalled(machine.state.members, command.name);
   const nodeId = memberOfName(machine.state, command.name)?.nodeId;
+  const voterCount = votingMembers(machine.state.members).length;
   let outcome = await context.step(command, { deadlineMs });
   for (let wasDrained = false; nodeId !== undefined && isCopying(outcome);) {
     await clock.sleep(stepMs);
@@ -59,6 +60,9 @@ export async function followRemoval(
         return refused("changing", `Another node has joined as ${command.name} meanwhile`);
       }
       outcome = { isDone: true, nodeId };
+    } else if (votingMembers(machine.state.members).length < voterCount) {
+      const why = "another member was removed meanwhile";
+      return refused("cancelled", `The removal of ${command.name} was cancelled: ${why}`);
     } else if (wasDrained && member.isEmptying !== true) {
       return refused("cancelled", `The removal of ${command.name} was cancelled`);
     } else if (isOver()) return await withDiagnosis(context, outcome);

@@ -29,7 +29,7 @@ import {
   recordOfRemoval,
   replicationFactorOf,
 } from "./expected_layout.ts";
-import { isThread, membersCalled } from "./machines.ts";
+import { isThread, membersCalled, votingMembers } from "./machines.ts";
 import {
   type AcceptedPoint,
   type AdminOutcome,
@@ -344,13 +344,25 @@ export interface MetaApplied {
 /** Applies a command. @param atMicros The time in the header of its log entry. */
 export function applyMeta(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
   try {
-    const result = applied(state, command, atMicros);
+    const result = withoutStaleRemoval(state, applied(state, command, atMicros));
     const layoutRecord = layoutRecordAfter(command, { before: state, after: result.state });
     return layoutRecord ? { ...result, state: { ...result.state, layoutRecord } } : result;
   } catch (error) {
     if (!(error instanceof MetaRefusedError)) throw error;
     return { state, outcome: { isDone: false, code: error.code, reason: error.message } };
   }
+}
+
+/** Cancels a pending removal once another voter is gone: the cluster may no longer be able to spare the member. */
+function withoutStaleRemoval(before: MetaState, result: MetaApplied): MetaApplied {
+  const { members } = result.state;
+  if (members === before.members || !members.some(({ isRemoving }) => isRemoving)) return result;
+  if (votingMembers(members).length >= votingMembers(before.members).length) return result;
+  const restored = members.map((member) => {
+    const { isRemoving, isEmptying: _, ...kept } = member;
+    return isRemoving ? { ...kept, isDraining: false } : member;
+  });
+  return { ...result, state: { ...result.state, members: restored } };
 }
 
 /** Returns the new record of the layout, if a command changes it. */

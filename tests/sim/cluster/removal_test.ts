@@ -102,6 +102,26 @@ Deno.test(
   },
 );
 
+Deno.test(
+  "the removal of a dead node cancels a pending one, which has lost its destination",
+  long,
+  async () => {
+    for (const layout of [{}, { protocolVersion: 19, isPinned: true }]) {
+      using scene = await RemovalScene.open("____", { ...placed, ...layout });
+      for (const member of scene.members) setFull(member, true);
+      const waiting = scene.send(remove, { name: "n4" });
+      await scene.scheduler.run(2_000);
+      scene.retire("n3");
+      await scene.scheduler.run(5_000);
+      ok((await scene.order("remove", { name: "n3", force: true })).done);
+      equal((await scene.scheduler.until(waiting, 10_000)).reason, "cancelled");
+      for (const member of scene.members) setFull(member, false);
+      await scene.scheduler.run(15_000);
+      deepEqual(scene.names, ["n1", "n2", "n4"]);
+    }
+  },
+);
+
 Deno.test("with nowhere to copy to, a removal warns and proceeds", long, async () => {
   using scene = await RemovalScene.open("___", placed);
   const reply = await scene.order("remove", { name: "n3" });
