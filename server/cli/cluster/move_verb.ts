@@ -10,6 +10,7 @@ import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { printJson, printTable, sizeText, visible } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
+import { delaysShards, showProblems } from "../support/stall_reasons.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { ClusterStatus, MemberRow, ShardRow } from "../support/responses.ts";
 import { order, pollShards, shardsOf, withJobOptions } from "./split_verb.ts";
@@ -88,6 +89,7 @@ export async function untilEmptied(io: CliIo, client: ServerCalls, name: string)
   let left = await held();
   const total = left.length;
   using progress = new Progress(io, { unit: "shards", total });
+  using _reasons = showProblems(progress, client, delaysShards);
   const tellWaiting = waitingTeller(io);
   for (let idleCount = 0; left.length > 0; left = await held()) {
     progress.update(Math.max(0, total - left.length), total);
@@ -196,6 +198,7 @@ async function printMoves(
 /** Draws the progress until no shard moves any more. @throws {CliError} if one has gone elsewhere. */
 async function follow(io: CliIo, client: ServerCalls, moves: readonly MoveView[]): Promise<void> {
   using progress = new Progress(io, { unit: "shards", total: moves.length });
+  using _reasons = showProblems(progress, client, delaysShards);
   const tellWaiting = waitingTeller(io);
   for (let lookCount = 1;; lookCount++) {
     const shards = await pollShards(io, client);
