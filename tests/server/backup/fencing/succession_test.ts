@@ -253,7 +253,8 @@ scenario("a recovered copy of a disk expires nothing of the running original", {
   stop(west);
   for (const { name } of await sites.store.list("standby/")) await sites.store.delete(name);
   const trial = await recover(sites, east);
-  await east.restart(0);
+  equal(await write(trial), "committed");
+  await east.restart(2_000);
   await sites.until(() => isFenced(east));
   await override(east);
   const follow = `${archiveUrl}/${await settledTimeline(sites, trial)}`;
