@@ -46,8 +46,7 @@ const vocabulary: Readonly<Record<string, (draft: Draft) => unknown>> = {
   "value": valueOf,
   "Compare value": () => "",
   // Every key under its name is a candidate.
-  "name": ({ dataset, count }) =>
-    count === 1 ? `${dataset.name}-lock` : dataset.prefix.slice(0, -1),
+  "name": (draft) => draft.count === 1 ? `lock${lease(draft)}` : draft.dataset.prefix.slice(0, -1),
   "LeaderRequest name": ({ dataset }) => dataset.prefix.slice(0, -1),
   "AuthenticateRequest name": () => "root",
   "password": () => rootToken,
