@@ -97,7 +97,7 @@ Deno.test("tellJob() takes the time that is left from the pace so far", () => {
   const startedAt = "2026-12-17T14:00:00Z";
   const job = { kind: "backup", parameters: { type: "drill" }, state: "running", startedAt };
   const tell = (given: object) => {
-    const ended = { finishedAt: startedAt, progress: null, reason: null };
+    const ended = { finishedAt: startedAt, progress: null, reason: null, waiting: null };
     const { title, part, detail } = tellJob(
       { ...job, ...ended, ...given },
       Date.parse(startedAt) + 20_000,

@@ -32,7 +32,7 @@ Deno.test("A failing job is a problem and a metric, and only operators see its e
     },
     { ...common, job: "of_a_newer_release", state: "stalled" },
   ];
-  using h = serving({ jobs: { troubles, add() {} } });
+  using h = serving({ jobs: { troubles, add() {}, lastErrorOf: () => undefined } });
   deepEqual((await h.problems()).map(({ code, job, detail }) => [code, job, detail]), [
     [
       "job_failing",
