@@ -259,8 +259,8 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...keeper,
     name: "a leader removes voters by an old list",
-    find: "!await isNewest(this.#parts, state) ||",
-    replace: "",
+    find: "await isNewest(this.#parts, state)",
+    replace: "true",
   },
   {
     ...plan,

@@ -74,7 +74,7 @@ export function toleranceOf(facts: ToleranceFacts): Tolerance {
         isUp: alive && canStore(name),
       })),
   };
-  const groups = [
+  const groupsWithout = (left: "coming" | "leaving"): VotingGroup[] => [
     meta,
     ...shards.map(({ id, replicas }): VotingGroup => ({
       shard: id,
@@ -82,20 +82,25 @@ export function toleranceOf(facts: ToleranceFacts): Tolerance {
         const isWitness = role === "witness";
         // A shard may be on a further thread, which has its own files.
         const thread = isWitness ? name : replicas.find(
-          ({ node, machine = node, move }) => machine === name && move !== "coming",
+          ({ node, machine = node, move }) => machine === name && move !== left,
         )?.node;
         if (thread === undefined || nonVoters.byShard.get(id)?.includes(name)) return [];
         return [{ name, zone, isWitness, isUp: alive && canStore(thread) }];
       }),
     })),
   ];
+  const groups = groupsWithout("coming");
+  const present = findAvoidablePoints(groups, voting, expected);
+  // A move takes effect in its shard before the meta group records that.
+  const impending = findAvoidablePoints(groupsWithout("leaving"), voting, expected)
+    .filter(({ kind, name }) => !present.some((one) => one.kind === kind && one.name === name));
   return {
     spareCount: Math.min(...groups.map(spareCountOf)),
     cannotLose: findFailurePoints(groups),
     problems: [
       ...missingVoters(groups, facts),
       ...missingReplicas(facts),
-      ...findAvoidablePoints(groups, voting, expected).map((point): LayoutProblem => ({
+      ...[...present, ...impending].map((point): LayoutProblem => ({
         code: "single_point_of_failure",
         nodes: voting.filter(({ name, zone }) =>
           (point.kind === "node" ? name : zone) === point.name

@@ -122,6 +122,30 @@ Deno.test(
   },
 );
 
+Deno.test(
+  "a removed leader hands its shard over after it has left the meta group",
+  long,
+  async () => {
+    using scene = await RemovalScene.open("abcab");
+    ok((await scene.order("failover", { to: "n5" })).done);
+    await scene.scheduler.run(3_000);
+    // Without n5, zone a would have half of the votes, so the shard also has to demote a member.
+    deepEqual(await scene.order("remove", { name: "n5" }), { done: true, nodeId: 5 });
+    deepEqual(await scene.problems(), []);
+  },
+);
+
+Deno.test(
+  "a move that makes a zone a failure point is a problem from its start",
+  long,
+  async () => {
+    using scene = await RemovalScene.open("abca", placed);
+    for (const member of scene.members) setFull(member, true);
+    equal((await scene.order("remove", { name: "n3" }, { timeout: "1s" })).reason, "copying");
+    ok((await scene.problems(1_000)).includes("single_point_of_failure"));
+  },
+);
+
 Deno.test("with nowhere to copy to, a removal warns and proceeds", long, async () => {
   using scene = await RemovalScene.open("___", placed);
   const reply = await scene.order("remove", { name: "n3" });
