@@ -12,6 +12,7 @@ import { auditBugs } from "./audit_bugs.ts";
 import { backupBugs } from "./backup_bugs.ts";
 import { boundaryBugs } from "./boundary_bugs.ts";
 import type { PlantedBug } from "./mutant_runner.ts";
+import { claimBugs } from "./claim_bugs.ts";
 import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 import { conflictsBugs } from "./conflicts_bugs.ts";
@@ -728,6 +729,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...deadRangeBugs,
   ...dropBugs,
   ...conflictsBugs,
+  ...claimBugs,
   ...clientBugs,
   ...permissionBugs,
   ...indexBugs,

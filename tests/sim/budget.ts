@@ -12,11 +12,12 @@ export const gateSeedCounts = { cluster: 24, switchover: 16 } as const;
 
 /** The percentage of a sweep's simulation time for each simulator. The kinds of dense and plural run divide theirs equally. */
 export const sweepPercentages = {
-  cluster: 42,
+  cluster: 40,
   switchover: 13,
-  dense: 18,
+  claims: 5,
+  dense: 16,
   plural: 3,
-  workload: 6,
+  workload: 5,
   engine: 4,
   membership: 2,
   lone: 5,

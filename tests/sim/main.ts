@@ -22,6 +22,7 @@ const { values } = parseArgs({
     engine: { type: "boolean" },
     workload: { type: "boolean" },
     membership: { type: "boolean" },
+    claims: { type: "boolean" },
     links: { type: "boolean" },
     tokens: { type: "boolean" },
     switchover: { type: "boolean" },

@@ -4,6 +4,7 @@
  * @module
  */
 import { sweepPercentages } from "./budget.ts";
+import { simulateClaims } from "./claims/simulate_claims.ts";
 import type { ClusterReport } from "./cluster/cluster_report.ts";
 import { denseKinds } from "./cluster/dense/dense_kinds.ts";
 import { simulateDense } from "./cluster/dense/simulate_dense.ts";
@@ -85,6 +86,12 @@ export const simulators: readonly Simulator[] = [
     flags: ["--membership"],
     weight: sweepPercentages.membership,
     run: async (seed, tell) => ({ counts: await simulateMembership(seed, tell) }),
+  },
+  {
+    name: "claims",
+    flags: ["--claims"],
+    weight: sweepPercentages.claims,
+    run: async (seed, tell) => ({ counts: await simulateClaims(seed, tell) }),
   },
   {
     name: "links",
