@@ -138,7 +138,8 @@ async function chooseTokens(
     ended.has(id) || (newest !== undefined && !current.has(id));
   const isUnexpired = ({ expiresAtMicros = Infinity }: MadeToken): boolean =>
     expiresAtMicros > nowMicros;
-  const existed = atTarget?.tokens.filter(isUnexpired) ?? [];
+  // A token may have been extended since the target.
+  const existed = atTarget?.tokens.filter((one) => isUnexpired(current.get(one.id) ?? one)) ?? [];
   const valid = existed.filter(({ id }) => !hasEnded(id));
   const existedIds = new Set(existed.map(({ id }) => id));
   const issuedLater = [...current.values()].filter((one) =>

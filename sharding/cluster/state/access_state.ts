@@ -88,7 +88,7 @@ export interface AccessState {
   readonly tokens: readonly MadeToken[];
   /** The ids of the last revoked tokens. */
   readonly revokedIds?: readonly string[];
-  /** The last revoked or expired tokens. Releases before 0.6.0 add none, so no command may depend on it. */
+  /** The last revoked or expired tokens. Releases before 0.6.0 add none, so a command may depend only on `expired`. */
   readonly endedTokens?: readonly EndedToken[];
   /** In the order of their prefixes. */
   readonly quotas: readonly Quota[];

@@ -71,7 +71,8 @@ export function withImport(state: MergedState, change: ConfigurationImport): Mer
   for (const id of removedIds) delete digests[id];
   for (const token of change.tokens) {
     const index = tokens.findIndex(({ id }) => id === token.id);
-    const isNew = !(token.id in digests) && !revoked.has(token.id) &&
+    const isMissing = !(token.id in digests) || hasOnlyExpired(access, token, digests[token.id]);
+    const isNew = isMissing && !revoked.has(token.id) &&
       !tokens.some(({ name }) => name === token.name);
     if (isNew) tokens.push(token);
     else if (index >= 0 && tokens[index].digest === digests[token.id]) tokens[index] = token;
@@ -94,6 +95,20 @@ export function withImport(state: MergedState, change: ConfigurationImport): Mer
     },
     imported: { version, tokenVersion, settings, quotas, digests },
   };
+}
+
+/**
+ * Tells whether a token has expired here as it was imported, so that a late extension applies. Such expiries are
+ * recorded from version 20, and alike on every replica.
+ */
+function hasOnlyExpired(
+  { endedTokens = [], revokedIds = [] }: AccessState,
+  { id, makers }: MadeToken,
+  importedDigest: string,
+): boolean {
+  // A cascading revocation passes over an expired token.
+  return endedTokens.findLast((one) => one.id === id)?.expired?.digest === importedDigest &&
+    !makers.some((maker) => revokedIds.includes(maker));
 }
 
 /** Takes each value from `next`, unless it was changed locally. Sorted by name. */

@@ -56,3 +56,15 @@ Deno.test("readConfiguration() reports missing and damaged snapshots, and then r
     match(notRestored[0], /^API tokens a, b, c, d: .* is corrupt/);
   }
 });
+
+Deno.test("readConfiguration() judges a token by its newest expiry time", async () => {
+  const store = new TestStore();
+  const [a, b] = [..."ab"].map((name) => ({ ...tokenOf(name), expiresAtMicros: 50 }));
+  const extended = { ...a, digest: "a2", expiresAtMicros: 200 };
+  await putMetadata(store, configurationName("p/", 10), configurationOf(1, a, b));
+  await putMetadata(store, configurationName("p/", 20), configurationOf(1, extended, b));
+  for (const to of [25, 15]) {
+    const found = await readConfiguration({ store, folder: "p/", to, nowMicros: 99 });
+    deepEqual([found.tokens, found.notRestored], [[extended], [neverArchived]], `to ${to}`);
+  }
+});

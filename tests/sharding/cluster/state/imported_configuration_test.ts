@@ -1,5 +1,10 @@
-import { deepEqual, equal } from "node:assert/strict";
-import { emptyAccess, type MadeToken } from "../../../../sharding/cluster/state/access_state.ts";
+import { deepEqual, equal, ok } from "node:assert/strict";
+import {
+  type AccessChange,
+  emptyAccess,
+  type MadeToken,
+  withAccess,
+} from "../../../../sharding/cluster/state/access_state.ts";
 import {
   type ConfigurationImport,
   nothingImported,
@@ -50,4 +55,27 @@ Deno.test("withImport() keeps what was changed on the standby", () => {
   );
   deepEqual([state.settings, state.access.quotas], [settings, local.quotas]);
   deepEqual(digestsOf(state.access), ["d1", "local"]);
+});
+
+Deno.test("withImport() takes an extension that arrives after the token has expired on the standby", () => {
+  const token = { ...tokenOf("a"), expiresAtMicros: 50 };
+  const extended = { ...token, digest: "a2", expiresAtMicros: 200 };
+  const digestsAfter = (...changes: readonly (readonly [AccessChange, number])[]): string[] => {
+    let state = withImport(empty, importOf(1, token));
+    for (const [change, atMicros] of changes) {
+      const access = withAccess(state.access, change, atMicros, [], 20);
+      ok(!("code" in access));
+      state = { ...state, access };
+    }
+    return digestsOf(withImport(state, importOf(2, extended)).access);
+  };
+  const { id } = token;
+  const expiry = [{ step: "use", ids: [], atMicros: 60 }, 60] as const;
+  deepEqual(digestsAfter(), ["a2"]);
+  deepEqual(digestsAfter(expiry), ["a2"]);
+  // What an operator has done on the standby stays.
+  deepEqual(digestsAfter([{ step: "revoke", id, withMade: false }, 10], expiry), []);
+  const rotate = { step: "rotate", id, from: "a1", digest: "local", keepOldMicros: 0 } as const;
+  deepEqual(digestsAfter([rotate, 10], expiry), []);
+  deepEqual(digestsAfter([{ step: "create", token: { ...tokenOf("b"), name: "a" } }, 60]), ["b1"]);
 });
