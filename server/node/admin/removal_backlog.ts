@@ -30,9 +30,13 @@ export function hasBegun({ machine }: ClusterParts, { name, nodeId }: RemoveComm
 
 /** Tells whether a removal copies first. A member that restarts during the copy does not cut it short. */
 export function copiesFirst(parts: ClusterParts, command: RemoveCommand): boolean {
-  const ids = idsCalled(parts.machine.state.members, command.name);
+  const { state } = parts.machine;
+  const ids = idsCalled(state.members, command.name);
+  // Before version 20, the drain is the only trace of an earlier request.
+  const mayHaveBegun = parts.mark.version < 20 &&
+    memberOfName(state, command.name)?.isEmptying === true;
   return !command.isForced &&
-    (hasBegun(parts, command) || ids.some((nodeId) => isReachable(parts, nodeId)));
+    (hasBegun(parts, command) || mayHaveBegun || ids.some((nodeId) => isReachable(parts, nodeId)));
 }
 
 /**

@@ -47,10 +47,18 @@ export async function followRemoval(
   const isPatient = (): boolean => patience?.() === true && !command.isForced;
   const isOver = (): boolean =>
     context.isStopped() || (clock.monotonicMs() >= deadlineMs && !isPatient());
-  const ids = idsCalled(machine.state.members, command.name);
+  const { members, leaving } = machine.state;
   const nodeId = memberOfName(machine.state, command.name)?.nodeId;
-  const voterCount = votingMembers(machine.state.members).length;
+  // A repeated command finds the member and its threads among those that are leaving.
+  const ids = idsCalled(nodeId === undefined ? leaving : members, command.name);
+  const voterCount = votingMembers(members).length;
   let outcome = await context.step(command, { deadlineMs });
+  if (!outcome.isDone && outcome.code === "unknown_member" && nodeId === undefined) {
+    // The leader may not know that a group still counts it.
+    const gone = leaving.findLast(({ name }) => name === command.name);
+    const isCounted = shardGroupsOf(parts).length > 0 && !ids.every((id) => hasLeft(parts, id));
+    if (gone !== undefined && isCounted) outcome = { isDone: true, nodeId: gone.nodeId };
+  }
   for (let wasDrained = false; nodeId !== undefined && isCopying(outcome);) {
     await clock.sleep(stepMs);
     const member = memberOfId(machine.state, nodeId);

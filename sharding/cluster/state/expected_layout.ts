@@ -25,7 +25,7 @@ export interface LayoutSize {
 /** The largest layout since the cluster was created, or since an operator accepted one. Replicated. */
 export interface LayoutRecord extends LayoutSize {
   readonly acceptedReplicaCount?: number;
-  /** They apply to the members of that time, so the next removal drops them. */
+  /** They apply to the members of that time, so the next removal of a voter drops them. */
   readonly acceptedPoints?: readonly AcceptedPoint[];
 }
 
@@ -81,27 +81,30 @@ export function sizeOf(members: readonly Member[]): LayoutSize {
 /** Returns the record, or what the events show of one. Undefined if no member was removed. */
 export function layoutRecordOf(state: LayoutState): LayoutRecord | undefined {
   if (state.layoutRecord !== undefined) return state.layoutRecord;
-  const { events, leaving } = state;
+  const { events } = state;
   let { members } = state;
   let largest: LayoutSize | undefined;
   for (let at = events.length - 1; at >= 0; at--) {
-    const { kind, node } = events[at];
+    const { node } = events[at];
     if (isArrival(events[at])) members = members.filter(({ name }) => name !== node);
-    const removed = kind === "remove" && leaving.findLast(({ name }) => name === node);
-    if (!removed) continue;
-    members = [...members, removed];
+    const removed = removedBy(state, at);
+    if (removed.length === 0) continue;
+    members = [...members, ...removed];
     largest = largerOf(largest ?? nothing, workingSizeOf(members, events.slice(0, at)));
   }
   return largest;
 }
 
 /** Returns the record for a command that removes members. @param state The state before the command. */
-export function recordOfRemoval(state: LayoutState): LayoutRecord {
+export function recordOfRemoval(state: LayoutState, remaining: readonly Member[]): LayoutRecord {
   const record: LayoutRecord = layoutRecordOf(state) ?? nothing;
-  const { acceptedReplicaCount } = record;
+  const { acceptedReplicaCount, acceptedPoints } = record;
+  const keepsVoters = votingMembers(state.members)
+    .every(({ name }) => remaining.some((member) => member.name === name));
   return {
     ...largerOf(record, workingSizeOf(state.members, state.events)),
     ...acceptedReplicaCount !== undefined && { acceptedReplicaCount },
+    ...keepsVoters && acceptedPoints && { acceptedPoints },
   };
 }
 
@@ -118,6 +121,30 @@ export function recordOfAcceptance(
 ): LayoutRecord {
   const acceptedReplicaCount = replicationFactorOf(state);
   return { ...sizeOf(state.members), acceptedReplicaCount, acceptedPoints };
+}
+
+/**
+ * Returns the members that an event has removed. A forced recovery keeps only their names, so their roles come from
+ * earlier events, a founder counts as a data node, and none adds a zone.
+ */
+function removedBy({ events, leaving, members }: LayoutState, at: number): Member[] {
+  const { kind, node, reason } = events[at];
+  const known = kind === "remove" && leaving.findLast(({ name }) => name === node);
+  if (known) return [known];
+  const listed = kind === "recovered" ? /; given up: (?!nobody$)(.+)/.exec(reason)?.[1] : undefined;
+  const names = kind === "remove" ? [node] : listed?.split(", ") ?? [];
+  const [model] = votingMembers(members);
+  return names.flatMap((name): Member[] => {
+    const arrival = events.slice(0, at).findLast((one) =>
+      one.node === name && ["add", "join", "promote"].includes(one.kind)
+    );
+    const role = arrival?.kind === "join" ? /^as (\w+)/.exec(arrival.reason)?.[1] : "data";
+    const [, machine] = /^(.+)\.\d+$/.exec(name) ?? [];
+    const isThread = names.includes(machine) || events.some((one) => one.node === machine) ||
+      members.some((one) => one.name === machine);
+    if (model === undefined || arrival?.kind === "add" || isThread) return [];
+    return role === "data" || role === "witness" ? [{ ...model, name, role }] : [];
+  });
 }
 
 /** Returns the size of a layout, without counting both a lost member and the node that has joined to replace it. */

@@ -375,7 +375,7 @@ function layoutRecordAfter(
   if (command.kind === "set" && command.acceptedPoints !== undefined) {
     return recordOfAcceptance(after, command.acceptedPoints);
   }
-  if (lastRemovedId(after) !== lastRemovedId(before)) return recordOfRemoval(before);
+  if (lastRemovedId(after) !== lastRemovedId(before)) return recordOfRemoval(before, after.members);
   const isRebalance = command.kind === "place" && command.change.step === "move" &&
     command.change.pins === "none";
   const isRaised = isRebalance && replicationFactorOf(after) > replicationFactorOf(before);
@@ -665,6 +665,7 @@ function join(
     isExpected: false,
     isDraining: first?.isDraining ?? false,
     ...first?.isEmptying && { isEmptying: true },
+    ...first?.isRemoving && { isRemoving: true },
   };
   const joined: MetaState = {
     ...state,

@@ -80,3 +80,46 @@ Deno.test("the expected layout outlasts the events, and a forced recovery", () =
     equal(expectedLayoutOf({ ...state, events: [] }).voterCount, 3);
   }
 });
+
+Deno.test("a forced recovery before the upgrade is finalized does not lower the expectation", () => {
+  const recover = { kind: "recover", clusterId: "d", nodeId: 1 } as const;
+  const finalize = { kind: "finalize", protocol: 20, memberIds: [1] } as const;
+  const router = { kind: "join", who: { ...member(7), role: "router" }, protocol: 20 } as const;
+  const who = { ...member(8), name: "n2.2", machine: "n2" };
+  const thread = { kind: "thread", who, protocol: 20 } as const;
+  for (const protocol of [20, undefined]) {
+    for (const [count, joins] of [[3, []], [2, [router, thread]]] as const) {
+      for (const last of [[], [finalize]]) {
+        const state = stateAfter([...joins, recover, ...last], { count, protocol });
+        const { voterCount, replicaCount } = expectedLayoutOf(state);
+        deepEqual([voterCount, replicaCount], [count, count], `at version ${protocol}`);
+      }
+    }
+  }
+});
+
+Deno.test("accepted failure points last until a voter is removed", () => {
+  const acceptedPoints = [{ kind: "zone", name: "a", metaGroup: true }] as const;
+  const pointsAfter = (...commands: readonly MetaCommand[]): readonly unknown[] =>
+    expectedLayoutOf(stateAfter(
+      [{ kind: "set", settings: {}, acceptedPoints }, ...commands],
+      { count: 4, protocol: 20 },
+    )).acceptedPoints;
+  deepEqual(pointsAfter(), acceptedPoints);
+  deepEqual(pointsAfter(remove(4)), []);
+  const router = { kind: "join", who: { ...member(5), role: "router" }, protocol: 20 } as const;
+  deepEqual(pointsAfter(router, remove(5)), acceptedPoints);
+  const who = { ...member(4), nonce: "new disk" };
+  deepEqual(pointsAfter({ kind: "join", who, replacedId: 4, protocol: 20 }), acceptedPoints);
+});
+
+Deno.test("a cancelled removal releases a thread that has joined during it", () => {
+  const who = { ...member(8), name: "n4.2", machine: "n4" };
+  const { members } = stateAfter([
+    { kind: "drain", nodeId: 4, isDraining: true, isEmptying: true, isRemoving: true },
+    { kind: "thread", who, protocol: 20 },
+    remove(3),
+  ], { count: 4, protocol: 20 });
+  deepEqual(members.map(({ name }) => name), ["n1", "n2", "n4", "n4.2"]);
+  deepEqual(members.filter((one) => one.isDraining || one.isEmptying || one.isRemoving), []);
+});
