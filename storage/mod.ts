@@ -70,6 +70,7 @@ export * from "./archive/pending_log.ts";
 export { inParallel } from "./archive/in_parallel.ts";
 export {
   covers,
+  gapsOf,
   restorableSpansOf,
   type Span,
   uncoveredParts,

@@ -13,6 +13,7 @@ import {
   deleteDamageNotice,
   EncryptedStore,
   ignoreArchiveError,
+  type ObjectDamage,
   type ObjectStore,
   probeRestore,
   readDamageNotices,
@@ -97,6 +98,8 @@ export interface TaskTools extends ExpiryTools {
   readonly past?: string;
   /** The timeline from which that cluster has its data. */
   readonly source?: string;
+  /** The damage that the cluster knows. */
+  readonly damaged?: readonly ObjectDamage[];
   /** Receives the damage that the work meets. By default, the store's observer does. */
   readonly observer?: ArchiveObserver;
   /** Receives the newest damage that makes a time unrestorable, if too many objects are damaged to track each. */
@@ -144,7 +147,9 @@ export async function runArchiveTask(
       const untracked = problems.length > damagedCountMax ? uncovered.at(0) : undefined;
       if (past === undefined || past === tools.past) await tools.onVerified?.(untracked);
       for (const { name, reason } of problems) store.observer?.onDamage({ name, reason });
-      if (gaps.length > 0 || lastGood === undefined) store.observer?.onChange();
+      if (gaps.some(({ isDiscarded }) => !isDiscarded) || lastGood === undefined) {
+        store.observer?.onChange();
+      }
       if (tools.past === undefined) {
         await withdrawNotices(store, { past, problems }).catch(ignoreArchiveError);
       }
@@ -154,7 +159,11 @@ export async function runArchiveTask(
           ...problem,
           time: timeOrNull(version),
         })),
-        gaps: gaps.map(({ from, to }) => ({ from: timeText(from), to: timeText(to) })),
+        gaps: gaps.map(({ from, to, isDiscarded }) => ({
+          from: timeText(from),
+          to: timeText(to),
+          ...isDiscarded && { isDiscarded },
+        })),
         lastGood: timeOrNull(lastGood),
         keyIds: [...new Set([...sealed?.usedKeyIds ?? [], ...keyIds])].sort(),
       };
@@ -170,6 +179,7 @@ export async function runArchiveTask(
         clock,
         timeline: past ?? tools.past,
         source: tools.source,
+        damaged: tools.damaged,
         isSingleTimeline: past !== undefined,
         keepMs,
         keepFullCount: count ?? tools.terms?.keepFullCount ?? settingDefault("backupKeepFull"),

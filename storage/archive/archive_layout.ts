@@ -21,6 +21,7 @@ const inTimeline: readonly string[] = [
   `point/${label}`,
   "aborted/[0-9]+",
   `discarded/${version}`,
+  `gap/${version}-${version}`,
   `(?:drill|config|clock)/${version}[.]json`,
   `pending/${version}-${version}-[0-9a-f]{8}/${version}-${version}[.]sst`,
   `pending/${version}-${version}-[0-9a-f]{8}/(?:config|clock)/${version}[.]json`,

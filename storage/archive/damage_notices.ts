@@ -8,14 +8,17 @@
  * @module
  */
 import { crc32 } from "node:zlib";
+import { ignore } from "../env/mod.ts";
 import { getMetadata, putMetadata } from "./metadata_object.ts";
-import type { ObjectDamage, ObjectStore } from "./object_store.ts";
+import { ArchiveError, type ObjectDamage, type ObjectStore } from "./object_store.ts";
 import { parsePendingSegment } from "./pending_log.ts";
 import { parseSegmentName, type Segment, segmentName } from "./segment.ts";
 import { ifReadable, isUnreadable } from "./timeline.ts";
 
 /** The number of damaged objects that are tracked one by one. */
 export const damagedCountMax = 64;
+
+const ignoreRefusal = ignore(ArchiveError, "store_refused");
 
 /** Writes a notice. @throws {ArchiveError} */
 export function putDamageNotice(store: ObjectStore, { name, reason }: ObjectDamage): Promise<void> {
@@ -27,15 +30,15 @@ export function deleteDamageNotice(store: ObjectStore, name: string): Promise<vo
   return store.delete(noticeName(name));
 }
 
-/** Reads all notices. @param known Damage whose notices need no download. @throws {ArchiveError} */
+/** Reads the notices, except those that another user has made inaccessible. @param known Damage whose notices need no download. @throws {ArchiveError} */
 export async function readDamageNotices(
   store: ObjectStore,
   known: readonly ObjectDamage[] = [],
 ): Promise<ObjectDamage[]> {
   const notices: ObjectDamage[] = [];
-  for (const { name } of await store.list("damaged/")) {
+  for (const { name } of await store.list("damaged/").catch(ignoreRefusal) ?? []) {
     const notice = known.find((one) => noticeName(one.name) === name) ??
-      await ifReadable(getMetadata<Partial<ObjectDamage>>(store, name));
+      await ifReadable(getMetadata<Partial<ObjectDamage>>(store, name)).catch(ignoreRefusal);
     if (typeof notice?.name !== "string" || noticeName(notice.name) !== name) continue;
     notices.push({ name: notice.name, reason: String(notice.reason) });
   }

@@ -14,11 +14,17 @@
  */
 import type { Clock } from "../env/mod.ts";
 import { configurationsIn } from "./configuration_objects.ts";
+import { readDamageNotices } from "./damage_notices.ts";
 import { earlierTimelines, type RelatedTimeline } from "./ended_timelines.ts";
 import { fetchManifest } from "./fetched_segment.ts";
 import { type History, listHistory, readHistory, segmentsOfHistory } from "./history.ts";
 import { predecessorOf } from "./lineage.ts";
-import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
+import {
+  ArchiveError,
+  type ObjectDamage,
+  type ObjectStore,
+  type StoredObject,
+} from "./object_store.ts";
 import { pendingLogsIn } from "./pending_log.ts";
 import {
   findRoute,
@@ -57,6 +63,8 @@ export interface ExpireRequest extends DeleteOptions {
   readonly keepMs: number;
   /** The minimum number of verified base backups. */
   readonly keepFullCount: number;
+  /** Damage that may have no notice. A backup with known damage does not count as verified. */
+  readonly damaged?: readonly ObjectDamage[];
 }
 
 /** The result of {@linkcode expireTimelines}. */
@@ -146,7 +154,10 @@ async function surveyArchive(request: ExpireRequest): Promise<Survey> {
     ...isSingleTimeline ? [] : await earlierTimelines({ store, current, records, nowMicros }),
   ];
   const names = new Set(timelines.flatMap(({ objects }) => objects.map((object) => object.name)));
-  const verifiedBackups = segmentsIn(names, "verified").filter(({ job }) => job !== undefined);
+  const damaged = [...request.damaged ?? [], ...await readDamageNotices(store, request.damaged)];
+  const verifiedBackups = segmentsIn(names, "verified").filter((backup) =>
+    backup.job !== undefined && !damaged.some(({ name }) => name.startsWith(segmentName(backup)))
+  );
   const isPromoted = ({ clusterId, timeline }: StandbyPosition): boolean =>
     [current, ...records].some((one) =>
       one.clusterId === clusterId && predecessorOf(one) === timeline

@@ -128,6 +128,14 @@ export function lastDiscardIn(names: Iterable<string>): number {
   }, 0);
 }
 
+/** Returns the name of the empty object which shows that a gap is due to a discarded backlog alone. */
+export function gapMarkerName(
+  folder: string,
+  gap: { readonly from: number; readonly to: number },
+): string {
+  return `${folder}gap/${versionName(gap.from)}-${versionName(gap.to)}`;
+}
+
 /** Returns the time at which a timeline came into use. The log of a promoted standby begins earlier, at the branch. */
 export function startOf({ beganAt, parent }: ListedTimeline): number {
   return Math.max(beganAt, parent?.promotedAt ?? 0);

@@ -18,6 +18,7 @@ import { ArchiveError, asCorruption, type ObjectDamage as Damage } from "./objec
 import { covers, gapsOf, restorableSpansOf, type Span } from "./restorable_spans.ts";
 import { findRoute, type Segment, segmentName, segmentsIn } from "./segment.ts";
 import { jobSlices } from "./segment_merge.ts";
+import { gapMarkerName } from "./timeline.ts";
 
 /** Options of a verification. */
 export interface VerifyOptions extends Omit<FetchOptions, "prefix"> {
@@ -48,7 +49,8 @@ export interface VerifyReport {
   readonly pieceCount: number;
   readonly readBytes: number;
   readonly problems: readonly ArchiveProblem[];
-  readonly gaps: readonly (Span & { readonly folder: string })[];
+  /** `isDiscarded` is set if a discarded backlog explains all of a gap, and a later backup has closed it. */
+  readonly gaps: readonly (Span & { readonly folder: string; readonly isDiscarded?: true })[];
   /** The newest version that the intact segments can restore. */
   readonly lastGood: number | undefined;
   /** The keys with which the nodes had encrypted the tables. The store's own encryption may use others. */
@@ -220,17 +222,20 @@ function segmentsToVerify(listing: ArchiveListing, prefix: string): ReadonlyMap<
 
 /** Returns the versions that the intact segments can restore, by folder, and the gaps in each folder's log. */
 function coverageOf(
-  { histories }: ArchiveListing,
+  { histories, names }: ArchiveListing,
   intact: readonly Segment[],
 ): { readonly spans: ReadonlyMap<string, readonly Span[]>; readonly gaps: VerifyReport["gaps"] } {
   const spans = new Map<string, readonly Span[]>();
-  const gaps: (Span & { folder: string })[] = [];
+  const gaps: VerifyReport["gaps"][number][] = [];
   for (const [folder, history] of histories) {
     const segments = segmentsOfHistory(history, intact);
     const restorable = restorableSpansOf(segments);
     const log = segments.filter((one) => one.folder === folder && one.job === undefined);
     spans.set(folder, restorable);
-    gaps.push(...gapsOf(log, restorable).map((gap) => ({ folder, ...gap })));
+    for (const gap of gapsOf(log, restorable)) {
+      const isDiscarded = covers(restorable, gap.to) && names.has(gapMarkerName(folder, gap));
+      gaps.push({ folder, ...gap, ...isDiscarded && { isDiscarded } });
+    }
   }
   return { spans, gaps };
 }

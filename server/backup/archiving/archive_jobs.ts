@@ -495,6 +495,7 @@ export class ArchiveJobs {
       timeline: this.#context.folder.slice(0, -1),
       keepMs: schedule.keepMs ?? defaultPolicy.keepMs,
       keepFullCount: schedule.keepFullCount,
+      damaged: this.#window.damaged.all,
       isDryRun: schedule.keepMs === null,
     };
     const outcome = await isolateInvariants(() => expireTimelines(request));

@@ -10,6 +10,7 @@ import { isolateInvariants } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   checkObject,
+  damagedCountMax,
   deleteDamageNotice,
   ignoreArchiveError,
   type ObjectDamage,
@@ -78,8 +79,13 @@ export class DamagedObjects {
     for (const notice of notices) this.suspect(notice);
     const suspects = [...this.#suspects.values()];
     const damaged = await this.#recheck(this.#all.filter(({ name }) => isOwn(name)));
-    const tracked = trackedDamage(suspects.filter(({ name }) => isOwn(name)));
-    for (const { name } of tracked) damaged.push(...await this.#check(name) ?? []);
+    let unchecked = suspects.filter(({ name }) => isOwn(name));
+    // Suspects that prove intact must not displace the others.
+    do {
+      const batch = trackedDamage(unchecked);
+      for (const { name } of batch) damaged.push(...await this.#check(name) ?? []);
+      unchecked = unchecked.filter((one) => !batch.includes(one));
+    } while (unchecked.length > 0 && damaged.length < damagedCountMax);
     for (const { name } of suspects) this.#suspects.delete(name);
     this.#all = trackedDamage(new Map(damaged.map((one) => [one.name, one])).values());
     // The store may be full. The cluster's own record of the damage does not depend on it.

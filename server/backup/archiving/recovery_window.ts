@@ -11,8 +11,11 @@ import { ignore } from "../../../storage/env/mod.ts";
 import {
   type ArchiveListing,
   asCorruption,
+  covers,
   type DeletionNotice,
   discardMarkerName,
+  gapMarkerName,
+  gapsOf,
   ignoreArchiveError,
   lastDiscardIn,
   listArchive,
@@ -63,6 +66,8 @@ export interface Survey {
   readonly isSettled: boolean;
 }
 
+type Deletion = Omit<DeletionNotice, "reason">;
+
 /** The number of spans whose loss is noticed. Each gap adds one. */
 const expectedCountMax = 64;
 
@@ -78,6 +83,10 @@ export class RecoveryWindow {
   #firstSegments: readonly Segment[] | undefined;
   #lost: readonly Span[];
   #expected: readonly Span[];
+  /** The deletions that the next survey applies. */
+  readonly #deletions: Deletion[] = [];
+  /** The versions before this one were given up, even if a listing still shows them. */
+  #keptFrom = 0;
   #survey: Survey | undefined;
 
   /** @param context Its store must have no observer. */
@@ -114,13 +123,9 @@ export class RecoveryWindow {
     this.#startPosition = this.#context.state().position;
   }
 
-  /** Stops expecting the versions that an expiry or an operator has deleted on purpose. */
-  giveUp({ timeline, start }: Omit<DeletionNotice, "reason">): void {
-    const folders = this.#survey?.timeline?.history.map(({ folder }) => folder);
-    if (timeline !== undefined && folders?.includes(`${timeline}/`) === false) return;
-    const since = start ?? Infinity;
-    this.#expected = this.#expected.filter(({ to }) => to >= since)
-      .map(({ from, to }) => ({ from: Math.max(from, since), to }));
+  /** Has the next survey stop expecting the versions that an expiry or an operator has deleted on purpose. */
+  giveUp(deletion: Deletion): void {
+    this.#deletions.push(deletion);
   }
 
   /** Lists the archive, and commits the findings. @throws {ArchiveError} */
@@ -134,6 +139,7 @@ export class RecoveryWindow {
     // Cold storage and retired keys affect the oldest objects first, so that manifest is read again.
     const oldest = windowBase(this.#facts) ?? this.#survey?.backups.find(({ flaw }) => !flaw);
     if (oldest !== undefined) this.#manifests.delete(segmentName(oldest.segment));
+    const deletionCount = this.#deletions.length;
     const listing = await listArchive(store, folder);
     this.#firstSegments = this.#isExactAt(listedAtMs)
       ? []
@@ -144,8 +150,9 @@ export class RecoveryWindow {
     // A notice is written before its deletion, so it is read after the listing.
     await takeDeletionNotices(store, (reason, deletion) => {
       reportEvent(eventOf("backups_deleted", reason));
-      this.giveUp(deletion);
+      this.#applyDeletion(deletion, timeline);
     }).catch(ignoreArchiveError);
+    for (const one of this.#deletions.splice(0, deletionCount)) this.#applyDeletion(one, timeline);
     await this.#markDiscard(listing);
 
     const spans = timeline?.restorableSpans ?? [];
@@ -157,7 +164,8 @@ export class RecoveryWindow {
       if (await this.#isCertain(gap, { listing, atMs, listedAtMs })) lostLog.push(gap);
     }
     this.#lost = lostLog.slice(-expectedCountMax);
-    this.#expected = unionOf(spans, lost).slice(-expectedCountMax);
+    this.#expected = partsSince(unionOf(spans, lost), this.#keptFrom).slice(-expectedCountMax);
+    await this.#markGap(listing, { spans, losses: gaps });
     const survey = this.#survey = {
       atMs,
       backups: timeline?.backups ?? [],
@@ -186,6 +194,22 @@ export class RecoveryWindow {
       damage: this.#context.state().damage,
       damaged: this.damaged.all,
     };
+  }
+
+  #applyDeletion({ timeline, start }: Deletion, own: TimelineInventory | undefined): void {
+    // A timeline that was dropped is only in the history of the previous survey, or the parent of the first part.
+    const history = [...own?.history ?? [], ...this.#survey?.timeline?.history ?? []];
+    const isOwn = timeline === undefined ||
+      history.some(({ folder, parent }) =>
+        folder === `${timeline}/` || parent?.timeline === timeline
+      );
+    if (!isOwn) return;
+    if (typeof start !== "number") this.#expected = [];
+    else {
+      // The notice may precede the deletion.
+      this.#keptFrom = Math.max(this.#keptFrom, Math.min(start, this.#context.state().position));
+      this.#expected = partsSince(this.#expected, start);
+    }
   }
 
   /** Tells whether a listing is late enough to have all uploads of earlier archivers. */
@@ -283,6 +307,21 @@ export class RecoveryWindow {
     await store.put(discardMarkerName(folder, version), new Uint8Array()).catch(ignoreArchiveError);
   }
 
+  /** Lets a verification tell the gap of the last discarded backlog from a loss, once a backup has closed it. */
+  async #markGap(
+    listing: ArchiveListing,
+    { spans, losses }: Readonly<Record<"spans" | "losses", readonly Span[]>>,
+  ): Promise<void> {
+    const { store, folder } = this.#context;
+    const version = this.#lastDiscard(listing);
+    const log = listing.segments.filter((one) => one.folder === folder && one.job === undefined);
+    const gap = gapsOf(log, spans).find(({ from, to }) => from < version && version <= to);
+    if (gap === undefined || !covers(spans, gap.to)) return;
+    if (losses.some(({ from, to }) => from <= gap.to && gap.from <= to)) return;
+    const name = gapMarkerName(folder, gap);
+    if (!listing.names.has(name)) await store.put(name, new Uint8Array()).catch(ignoreArchiveError);
+  }
+
   /** Commits the findings if they have changed. Returns false if that has failed. */
   async #commit(): Promise<boolean> {
     const { past, window: committed } = this.#context.state();
@@ -301,6 +340,13 @@ export class RecoveryWindow {
     const commit = this.#context.commitWindow?.(record) ?? Promise.resolve();
     return await commit.then(() => true, ignore(ShardError)) ?? false;
   }
+}
+
+function partsSince(spans: readonly Span[], version: number): Span[] {
+  return spans.filter(({ to }) => to >= version).map(({ from, to }) => ({
+    from: Math.max(from, version),
+    to,
+  }));
 }
 
 /** What a verdict follows from. */

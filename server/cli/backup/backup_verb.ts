@@ -25,6 +25,7 @@ import {
 } from "./archive_options.ts";
 import { defineBackupPolicy } from "./backup_policy_verb.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
+import { verificationFailure } from "../../archive/verification_failure.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
 import { runJob } from "../support/job_follower.ts";
@@ -114,8 +115,7 @@ function addUpkeep(command: Command, io: CliIo): void {
   verify.action(async (options: ArchiveOptions) => {
     const found = await runTask(io, "verify", {}, options);
     await print(io, found, options, verifyText);
-    const flaws = [found.problems, found.gaps].flat();
-    if (flaws.length > 0 || found.lastGood === null) {
+    if (verificationFailure(found) !== undefined) {
       throw new CliError("object_damaged", "Archive verification failed: see the report above");
     }
   });
@@ -253,8 +253,11 @@ function verifyText({ pieceCount, readBytes, keyIds, problems, gaps, lastGood }:
       `  ${name}: ${reason}${isCovered ? "; recoverable from other objects" : ""}`
     ),
     // A piece that is gone is in no listing: only its gap tells of it.
-    ...(gaps as PastView["gaps"]).map(({ from, to }) =>
-      `the log has a gap: ${shownTime(from)} to ${shownTime(to)} cannot be restored`
+    ...(gaps as (PastView["gaps"][number] & { isDiscarded?: true })[]).map((
+      { from, to, isDiscarded },
+    ) =>
+      `the log has a gap: ${shownTime(from)} to ${shownTime(to)} cannot be restored` +
+      (isDiscarded ? ", because the backlog was discarded during an outage of the archive" : "")
     ),
     lastGood === null ? "nothing can be restored" : `latest recovery point: ${shownTime(lastGood)}`,
     ...(keys.length === 0 ? [] : [`keys in use: ${keys.join(", ")}`]),

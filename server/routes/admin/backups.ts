@@ -21,6 +21,7 @@ import {
   type TaskTools,
 } from "../../archive/archive_tasks.ts";
 import { backupsSchema, readBackups, readUsablePoints } from "../../archive/backups_view.ts";
+import { verificationFailure } from "../../archive/verification_failure.ts";
 import type { KeepTerms } from "../../config/archive_settings.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
@@ -157,6 +158,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
                 terms: task === "expire" ? await keepTermsOf(exchange, archive) : undefined,
                 onProgress,
                 scratch,
+                damaged: archives.status(archive.target)?.window?.damaged,
                 observer,
                 onDeleted: (deleted) => deletion = deleted,
                 recordLoss: (reason) => archives.recordDeletion(`${archive.target}: ${reason}`),
@@ -262,13 +264,6 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
 function damageCollector(): { readonly found: ObjectDamage[]; readonly observer: ArchiveObserver } {
   const found: ObjectDamage[] = [];
   return { found, observer: { onDamage: (one) => void found.push(one), onChange() {} } };
-}
-
-function verificationFailure(result: object): string | undefined {
-  const { problems, gaps, lastGood } = Object(result);
-  if (problems.length > 0) return problems[0].reason;
-  if (gaps.length > 0) return "the log has a gap";
-  return lastGood === null ? "nothing can be restored" : undefined;
 }
 
 /** Returns the limits that the backup policy sets for a manual expiry. */

@@ -89,6 +89,10 @@ const archiveSchema = objectSchema("ArchiveOverview", {
   rpoMs: described("number|null", "Age of the latest recovery point; null if there is none"),
   waiting: described("string|null", "Why archiving is paused"),
   lastDrill: nullable(objectSchema("DrillOverview", { time: "string", passed: "boolean" })),
+  "windowState?": described(
+    { type: "string", enum: ["restorable", "threatened", "none", "unknown"] },
+    "The archiver's verdict on the recovery window",
+  ),
 });
 const standbySchema = objectSchema("StandbyOverview", {
   from: "string",

@@ -40,6 +40,8 @@ export interface ArchiveFigures {
   readonly rpoMs: number | null;
   readonly waiting: string | null;
   readonly lastDrill: { readonly time: string; readonly passed: boolean } | null;
+  /** The state of the archiver's verdict on the recovery window. Absent before release 0.7.0. */
+  readonly windowState?: NonNullable<ArchiveStatus["window"]>["state"];
 }
 
 /** The figures that a node tells the others about itself. */
@@ -138,6 +140,7 @@ export function figuresOf(
         lastDrill: drill === undefined
           ? null
           : { time: new Date(drill.atMs).toISOString(), passed: drill.isPassed },
+        ...status.window && { windowState: status.window.state },
       }];
     }),
     damage: cluster.damage ?? null,

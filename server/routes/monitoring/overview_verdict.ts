@@ -78,7 +78,7 @@ export function clusterVerdict(facts: VerdictFacts): Verdict {
   return standby ? standbyVerdict(standby) : healthyVerdict(facts);
 }
 
-/** Returns the verdict on the backups; null without an archive. */
+/** Returns the verdict on the backups; null without an archive. It is `healthy` only if each window is restorable. */
 export function backupVerdict(
   { archives, problems }: {
     readonly archives: readonly ArchiveFigures[];
@@ -93,12 +93,22 @@ export function backupVerdict(
     problemTable[code].isAboutBackups === true || backupJobs.test(job)
   );
   if (worst !== undefined) return verdict(worst.severity, "At risk", worst.detail);
+  const hasWindow = (state: ArchiveFigures["windowState"]): boolean =>
+    archives.some(({ windowState }) => windowState === state);
+  if (hasWindow("threatened")) {
+    return verdict(
+      "warning",
+      "At risk",
+      "The recovery window is threatened: run ankylo archive status",
+    );
+  }
   const starting = archives.find(({ phase }) => phase !== "shipping");
   if (starting !== undefined) {
     return verdict("unknown", "Starting", starting.waiting ?? "Archiving has not resumed yet");
   }
-  if (archives.some((archive) => !archive.protected)) {
-    return verdict("unknown", "Pending", "There is no full backup yet");
+  if (hasWindow("none")) return verdict("unknown", "Pending", "There is no full backup yet");
+  if (archives.some(({ windowState }) => windowState !== "restorable")) {
+    return verdict("unknown", "Unknown", "The archiver has not checked the recovery window");
   }
   const rpoMs = Math.max(...archives.map(({ rpoMs }) => rpoMs ?? 0));
   const lag = rpoMs === 0 ? "Fully archived" : `RPO ${durationText(Math.max(1_000, rpoMs))}`;

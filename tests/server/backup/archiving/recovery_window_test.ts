@@ -1,15 +1,22 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { WindowVerdict } from "../../../../server/backup/archiving/archive_admin.ts";
 import { withRecentUploads } from "../../../../server/backup/archiving/recent_uploads.ts";
+import { runArchiveTask } from "../../../../server/archive/archive_tasks.ts";
+import { verificationFailure } from "../../../../server/archive/verification_failure.ts";
 import { expireManually } from "../../../../server/archive/manual_expiry.ts";
 import {
   ArchiveError,
+  damagedCountMax,
   isSurveyRequested,
   type ObjectStore,
+  openScratch,
   putDamageNotice,
+  putDeletionNotice,
   requestSurvey,
   uncoveredParts,
 } from "../../../../storage/mod.ts";
+import { versionName } from "../../../../storage/archive/segment.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
 import { ManualClock } from "../../../support/manual_clock.ts";
@@ -291,4 +298,143 @@ Deno.test("a backup that waits for space fails the status with its error, and do
   await scheduler.until(backup);
   await cluster.run(10_000);
   deepEqual([one.verdict.state, one.failing], ["restorable", []]);
+});
+
+Deno.test("expiry does not rely on a verified backup that is known to be corrupt", async () => {
+  for (const how of ["intact", "scheduled", "manual"] as const) {
+    await using one = await BackedUp.open();
+    const { cluster, cluster: { store, world: { scheduler } }, node: { archives } } = one;
+    await cluster.run(130_000);
+    const manifests = await namesIn(store, /manifest/);
+    equal((await namesIn(store, /verified$/)).length, manifests.length);
+    const name = (await namesIn(store, /backup.*sst$/)).at(-1) ?? "";
+    if (how !== "intact") await damage(store, [name], "corrupt");
+    // A full store takes no notice, so the archiver must rely on its own record.
+    store.beforePut = (name) => {
+      if (how !== "scheduled" || !name.startsWith("damaged/")) return;
+      throw new ArchiveError("store_unavailable", "StorageFull");
+    };
+    await scheduler.until(archives.reassess(target, { damaged: [{ name, reason: "" }] }));
+    if (how === "manual") {
+      const tools = { store, clock: new SimClock(scheduler) };
+      await scheduler.until(expireManually(tools, { ...tools, keepMs: 5_000, keepFullCount: 1 }));
+    } else {
+      const change = { set: { keepMs: 5_000 }, reset: [] };
+      await scheduler.until(archives.changePolicy(target, change, cluster.member().soon));
+      await cluster.run(130_000);
+    }
+    deepEqual(await namesIn(store, /manifest/), manifests.slice(how === "intact" ? -1 : -2), how);
+  }
+});
+
+Deno.test("false notices do not crowd out a true one", async () => {
+  for (const falseCount of [0, damagedCountMax]) {
+    await using one = await BackedUp.open();
+    const { cluster, cluster: { store } } = one;
+    const name = (await namesIn(store, /\/log\//))[2];
+    await damage(store, [name], "corrupt");
+    await putDamageNotice(store, { name, reason: "" });
+    for (let count = 0; count < falseCount; count++) {
+      await putDamageNotice(store, { name: `${cluster.state().past}/point/${count}`, reason: "" });
+    }
+    await one.reassess();
+    deepEqual(one.verdict.damaged.map(({ name }) => name), [name]);
+    equal((await namesIn(store, /^damaged\//)).length, 1);
+  }
+});
+
+Deno.test("the deletion of a kept backup does not give up the lost times of the window", async () => {
+  for (const isDropped of [false, true]) {
+    await using one = await BackedUp.open();
+    const { cluster, cluster: { store } } = one;
+    const timeline = `${cluster.state().past}/kept/old`;
+    const image = cluster.kill("a");
+    const backups = await namesIn(store, /\/backup\//);
+    const newest = backups.at(-1)?.replace(/[^/]+$/, "") ?? "";
+    await damage(store, backups.filter((name) => !name.startsWith(newest)), "delete");
+    if (isDropped) await putDeletionNotice(store, { atMicros: 1, reason: "dropped", timeline });
+    await cluster.start([["a", image]]);
+    await cluster.shipping(200_000);
+    await one.reassess();
+    equal(one.verdict.state, "threatened", `${isDropped}`);
+  }
+});
+
+Deno.test("an expiry is no loss, even if the archiver reads its notice before it deletes", async () => {
+  for (const isEarly of [false, true]) {
+    await using one = await BackedUp.open();
+    const { store, world: { scheduler } } = one.cluster;
+    const operator = new TestStore(store);
+    operator.put = async (name, bytes) => {
+      await store.put(name, bytes);
+      if (isEarly) await one.node.archives.reassess(target);
+    };
+    const tools = { store: operator, clock: new SimClock(scheduler) };
+    await scheduler.until(expireManually(tools, { ...tools, keepMs: 1_000, keepFullCount: 1 }));
+    await one.reassess();
+    deepEqual([one.verdict.state, one.failing], ["restorable", []], `${isEarly}`);
+  }
+});
+
+Deno.test("a verification fails for a gap exactly if the verdict does", async () => {
+  await using cluster = await ArchivedCluster.open(["a"], { backlogBytesMax: 100_000 });
+  const { store, world: { scheduler } } = cluster;
+  const one = new BackedUp(cluster);
+  const outcome = async (): Promise<unknown[]> => {
+    const scratch = () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
+    const tools = { store, clock: new SimClock(scheduler), scratch };
+    const result = await scheduler.until(runArchiveTask("verify", tools, Object({})));
+    await one.reassess();
+    return [Object(result).gaps.length, verificationFailure(result), one.verdict.state];
+  };
+  await cluster.shipping();
+  await one.write();
+  store.isAway = true;
+  for (let count = 0; count < 40; count++) {
+    await cluster.put("k", "v".repeat(8_000));
+    await cluster.run(1_000);
+  }
+  ok(cluster.events().includes("archive_gap"));
+  store.isAway = false;
+  await cluster.shipping();
+  for (const _ of [1, 2]) {
+    await one.write();
+    await one.run("full");
+  }
+  await one.write();
+  await cluster.run(130_000);
+  deepEqual(await outcome(), [1, undefined, "restorable"]);
+
+  // A loss at either end widens the same gap.
+  const [{ to: end }, { from: start }] = one.verdict.spans;
+  const ends = [`/log/${versionName(end)}-`, `/backup/${versionName(start)}-`];
+  for (const pattern of ends) {
+    const repair = await damage(store, await namesIn(store, new RegExp(pattern)), "delete");
+    deepEqual(await outcome(), [1, "the log has a gap", "threatened"], pattern);
+    await one.reassess();
+    equal((await outcome())[1], "the log has a gap", pattern);
+    await repair();
+    deepEqual(await outcome(), [1, undefined, "restorable"], pattern);
+  }
+});
+
+Deno.test("a notice that the node may not read does not stop backups", async () => {
+  for (const call of [undefined, "get", "list"] as const) {
+    await using one = await BackedUp.open();
+    const { cluster, cluster: { store } } = one;
+    await putDamageNotice(store, { name: (await namesIn(store, /\/log\//))[2], reason: "" });
+    if (call !== undefined) {
+      const allowed = store[call].bind(store);
+      const refusal = new ArchiveError("store_refused", "Permission denied");
+      Object.assign(store, {
+        [call]: (name: string) =>
+          name.startsWith("damaged/") ? Promise.reject(refusal) : allowed(name),
+      });
+    }
+    await one.run("full");
+    await cluster.run(130_000);
+    const isVerified =
+      (await namesIn(store, /verified$/)).length === (await namesIn(store, /manifest/)).length;
+    deepEqual([one.verdict.state, one.failing, isVerified], ["restorable", [], true], call);
+  }
 });

@@ -38,6 +38,7 @@ Deno.test("figuresOf() tells of the archives for which this node works, and of i
         phase: "shipping",
         isProtected: true,
         rpoMs: 5,
+        window: { state: "restorable" },
         lastDrill: { atMs: 0, isPassed: true, rpoMs: 1, rtoMs: 1 },
       } as never,
   });
@@ -50,6 +51,7 @@ Deno.test("figuresOf() tells of the archives for which this node works, and of i
     rpoMs: 5,
     waiting: null,
     lastDrill: { time: "1970-01-01T00:00:00.000Z", passed: true },
+    windowState: "restorable",
   }]);
   deepEqual([figures.shortage, figures.damage, figures.isMetaLeader], ["no room", null, true]);
 });

@@ -57,7 +57,13 @@ Deno.test("clusterVerdict() has the severity of any problem", () => {
 });
 
 Deno.test("backupVerdict() follows the problems, and the worst archive", () => {
-  const archive = { target: "t", phase: "shipping", protected: true, rpoMs: 0, lastDrill: null };
+  const archive = {
+    target: "t",
+    phase: "shipping",
+    windowState: "restorable",
+    rpoMs: 0,
+    lastDrill: null,
+  };
   const stateOf = (given: object, problems = healthy.problems) =>
     backupVerdict({ archives: [archive, { ...archive, ...given }] as ArchiveFigures[], problems })
       ?.state;
@@ -65,7 +71,9 @@ Deno.test("backupVerdict() follows the problems, and the worst archive", () => {
   equal(stateOf({}, having("job_failing", "flush").problems), "healthy");
   equal(stateOf({}, having("job_failing", "recovery_window").problems), "warning");
   equal(stateOf({}, having("drill_failed").problems), "warning");
-  for (const given of [{ phase: "silent" }, { phase: "watching" }, { protected: false }]) {
+  equal(stateOf({ windowState: "threatened" }), "warning");
+  const windows = ["none", "unknown", undefined].map((windowState) => ({ windowState }));
+  for (const given of [{ phase: "silent" }, { phase: "watching" }, ...windows]) {
     equal(stateOf(given), "unknown");
   }
 });
