@@ -102,7 +102,8 @@ function fencingNotice({ lostMembers, fencingArchives, lackingGroupIds }: Recove
   }
   return `Not fenced yet: ${members}. Keep them switched off until this node runs with --archive ` +
     `${fencingArchives.join(" or ")}, and \`ankylo status\` shows no failure of the job fencing. ` +
-    "They then refuse writes whenever they can read that archive.\n";
+    "They then refuse writes whenever they can read that archive, unless their majority has run " +
+    "since this node's first start.\n";
 }
 
 function advice({ newClusterId, groups, lackingGroupIds: { length } }: RecoverReport): string {
