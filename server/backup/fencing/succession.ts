@@ -30,7 +30,7 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { withCallTimeout } from "../abortable_store.ts";
-import { fenceRelatives, firstUseOf, type Takeover } from "../standby/relatives.ts";
+import { fenceRelatives, findRelatives, firstUseOf, type Takeover } from "../standby/relatives.ts";
 import { writtenEnd } from "../standby/timeline_end.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import { checkMsMax } from "./promotion_watch.ts";
@@ -174,7 +174,7 @@ export class Succession {
     return Math.max(this.#parent?.promotedAt ?? 0, this.#failover?.promotedAt ?? 0, ...starts);
   }
 
-  /** Tells whether a forced recovery at a version has only just happened. */
+  /** Tells whether a takeover at a version has only just happened. */
   #isRecent(version: number): boolean {
     return this.#config.replica.versionNow - version < justRecoveredMicros;
   }
@@ -259,6 +259,10 @@ export class Succession {
     const { timeline, version, promotedAt, cause, switchoverId = 0 } = parent;
     const { formerClusterIds: formerIds, standby } = machine.state;
     const announcement = { ...this.#announcement, ...cause === "switchover" && { switchoverId } };
+    const takeover: Takeover = {
+      ...{ kind: "promotion", timeline, version, successorId },
+      ...{ at: promotedAt, now: this.#config.replica.versionNow },
+    };
     const recordIn = async (target: string): Promise<readonly PromotionRecord[]> => {
       const store = withCallTimeout(storeOf(target), clock);
       await requireArchive(store, target, timeline).catch(async (error) => {
@@ -267,19 +271,20 @@ export class Succession {
       });
       const record = { timeline, version, promotedAt, successorId, ...announcement };
       const others = await putPromotion(store, record, formerIds);
-      const takeover: Takeover = {
-        kind: "promotion",
-        timeline,
-        version,
-        at: promotedAt,
-        successorId,
-      };
       await fenceRelatives(store, { takeover, announcement, formerIds });
       return others;
     };
+    const recordInPrevious = async (target: string): Promise<void> => {
+      // A primary that has gone on there since the promotion may be production, and this cluster a copy of it.
+      const relatives = this.#isRecent(promotedAt)
+        ? []
+        : await findRelatives(withCallTimeout(storeOf(target), clock), takeover);
+      if (relatives.some(({ record, isSpared }) => record.name === timeline && isSpared)) return;
+      await recordIn(target);
+    };
     const others = await recordIn(this.#followedUrl);
     // The primary may still use the archive from which the standby has moved. That one may also be gone for good.
-    if (standby?.lastMove !== undefined) recordIn(standby.lastMove.from).catch(() => {});
+    if (standby?.lastMove !== undefined) recordInPrevious(standby.lastMove.from).catch(() => {});
     return others;
   }
 
@@ -321,8 +326,9 @@ export class Succession {
     const at = this.#isRecent(position)
       ? await writtenEnd(store, { past: replaced.name, position })
       : position;
+    const now = this.#config.replica.versionNow;
     await fenceRelatives(store, {
-      takeover: { kind: "recovery", timeline: replaced.name, version: 0, at, successorId },
+      takeover: { kind: "recovery", timeline: replaced.name, version: 0, at, now, successorId },
       ...{ announcement: this.#announcement, formerIds: [] },
     });
   }

@@ -47,7 +47,7 @@ export function surveyRelatives(
   const timeline = replay?.past ?? "";
   const now = control.nowMicros();
   const survey = async (): Promise<SurveyedRelative[]> => {
-    const takeover = { timeline, version: 0, at: now, successorId: identity.clusterId };
+    const takeover = { timeline, version: 0, at: now, now, successorId: identity.clusterId };
     const relatives = await findRelatives(timed, {
       ...takeover,
       kind: "promotion",

@@ -29,6 +29,8 @@ export interface Takeover {
   readonly version: number;
   /** Its time, as a version of the successor. */
   readonly at: number;
+  /** The current time. A record may be written long after the takeover. */
+  readonly now: number;
   /** Set for one that has yet to happen. All that the archive has precedes it, whatever the clocks say. */
   readonly isPlanned?: boolean;
   readonly successorId: string;
@@ -37,7 +39,7 @@ export interface Takeover {
 /** A timeline whose cluster must not accept writes after a takeover. */
 export interface Relative {
   readonly record: ListedTimeline;
-  /** The last version that it has archived; 0 if that is over a day before the takeover. */
+  /** The last version that it has archived; 0 if that is too early to matter, such as a day before the takeover. */
   readonly end: number;
   /** True if it has run beside the takeover's history, and is therefore not fenced. */
   readonly isSpared: boolean;
@@ -57,6 +59,8 @@ export const overlapMicrosMax = 30_000_000;
 const outlivedMicros = 86_400_000_000;
 /** A paused primary archives empty segments until its demotion, and its clock may be ahead of the successor's. */
 const switchoverOverlapMicros = 120_000_000;
+/** A running cluster has archived within this time. */
+const recentMicros = 120_000_000;
 /** A cluster reads the records of its own timeline, and of the eight that it has last continued. */
 const watchedCountMax = 9;
 
@@ -68,20 +72,27 @@ export async function findRelatives(store: ObjectStore, takeover: Takeover): Pro
   const replaced = records.find(({ name }) => name === takeover.timeline) ??
     { name: takeover.timeline, beganAt: 0 };
   const ours = lineage.chain(replaced);
-  const candidates = [...new Set([replaced, ...records])].filter((record) =>
+  const related = [...new Set([replaced, ...records])].filter((record) =>
     (record === replaced || record.clusterId !== takeover.successorId) &&
-    lineage.chain(record).at(-1)?.name === ours.at(-1)?.name &&
-    (takeover.isPlanned || startOf(record) < takeover.at || ours.includes(record))
+    lineage.chain(record).at(-1)?.name === ours.at(-1)?.name
+  );
+  const candidates = related.filter((record) =>
+    takeover.isPlanned || startOf(record) < takeover.at || ours.includes(record)
   );
   const relatives = await Promise.all(
-    candidates.map((record) => inspect(record, { store, takeover, lineage, ours })),
+    candidates.map((record) => inspect(record, { store, takeover, lineage, ours, records })),
   );
+  // A cluster that has begun a timeline since the takeover has run beside it too.
+  const beside = relatives.filter(({ isSpared }) => isSpared).map(({ record }) => record)
+    .concat(without(related, candidates));
   // A record for an earlier timeline of a spared cluster would fence it too.
   const spared = new Set(
-    relatives.filter(({ isSpared }) => isSpared)
-      .flatMap(({ record }) => lineage.chain(record, ["continuation"])).map(({ name }) => name),
+    beside.flatMap((record) => lineage.chain(record, ["continuation"])).map(({ name }) => name),
   );
-  return relatives.filter((one) => one.record === replaced || !hasHandedOver(one, records))
+  return relatives
+    .filter(({ record, end }) =>
+      record === replaced || !switchoversFrom(record, records).some((at) => end <= at)
+    )
     .map((relative) => ({ ...relative, isSpared: spared.has(relative.record.name) }));
 }
 
@@ -123,12 +134,13 @@ export function firstUseOf(record: ListedTimeline): number {
 
 async function inspect(
   record: ListedTimeline,
-  { store, takeover: { at, isPlanned, version, timeline }, lineage, ours }: {
+  { store, takeover: { at, now, isPlanned, version, timeline }, lineage, ours, records }: {
     readonly store: ObjectStore;
     readonly takeover: Takeover;
     readonly lineage: Lineage;
     /** The replaced timeline and its predecessors. */
     readonly ours: readonly ListedTimeline[];
+    readonly records: readonly ListedTimeline[];
   },
 ): Promise<Relative> {
   const theirs = lineage.chain(record);
@@ -143,9 +155,13 @@ async function inspect(
     isPlanned ? Infinity : at,
     branch === undefined || isLaterCopy ? Infinity : lastOverlapWith(branch, lineage),
   );
-  const position = at - outlivedMicros;
-  const listedEnd = await writtenEnd(store, { past: record.name, position });
-  const end = listedEnd > position ? listedEnd : 0;
+  // A plan names a cluster of an unknown release if it has archived at all.
+  const mayBeOld = isPlanned && !record.answersPromotions && record.name !== timeline;
+  const decisive = mayBeOld ? 0 : Math.min(partedAt, ...switchoversFrom(record, records));
+  const end = await endAfter(store, record, {
+    now,
+    earliest: Math.max(decisive, at - outlivedMicros),
+  });
   const watched = lineage.chain(record, ["continuation"]).slice(0, watchedCountMax);
   return {
     record,
@@ -163,6 +179,23 @@ async function inspect(
   };
 }
 
+/**
+ * Returns the end of a timeline if it is recent or after `earliest`, and otherwise 0. A day of a busy cluster's log has
+ * 86,400 objects, too many to list during a failover, so the last minutes are listed first.
+ */
+async function endAfter(
+  store: ObjectStore,
+  { name: past }: ListedTimeline,
+  { now, earliest }: { readonly now: number; readonly earliest: number },
+): Promise<number> {
+  const recent = now - recentMicros;
+  for (const position of earliest < recent ? [recent, earliest] : [recent]) {
+    const end = await writtenEnd(store, { past, position });
+    if (end > position) return end;
+  }
+  return 0;
+}
+
 /** Returns the latest version at which a timeline's predecessor may end, although its cluster has not gone on. */
 function lastOverlapWith(next: ListedTimeline, lineage: Lineage): number {
   if (next.origin === undefined && next.parent?.cause === "switchover") {
@@ -172,10 +205,10 @@ function lastOverlapWith(next: ListedTimeline, lineage: Lineage): number {
   return firstUseOf(next) + (isSameCluster ? overlapMicrosMax : 0);
 }
 
-/** Tells whether a timeline has ended in a switchover, which has made its cluster read-only. */
-function hasHandedOver({ record, end }: Relative, records: readonly ListedTimeline[]): boolean {
-  return records.some(({ parent }) =>
-    parent?.timeline === record.name && parent.cause === "switchover" && end <= parent.promotedAt
+/** Returns the times of the switchovers from a timeline. One that has ended it has made its cluster read-only. */
+function switchoversFrom({ name }: ListedTimeline, records: readonly ListedTimeline[]): number[] {
+  return records.flatMap(({ parent }) =>
+    parent?.timeline === name && parent.cause === "switchover" ? parent.promotedAt : []
   );
 }
 

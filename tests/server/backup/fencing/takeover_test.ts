@@ -270,3 +270,56 @@ scenario("a new parameter in the archive's URL is no other archive", {}, async (
   const { effects, warnings } = await planOf(west, { force: true });
   deepEqual([...effects, ...warnings].filter((text) => text.includes("is not fenced")), []);
 });
+
+/** Keeps a cluster from writing the promotion records of a timeline, as release 0.6.0 omits indirect ones. */
+function denyRecords(site: Site, timeline: string): void {
+  site.beforeArchiveCall = (method, name) =>
+    method === "put" && name.startsWith(`promoted/${timeline}`)
+      ? Promise.reject(new ArchiveError("store_refused", "Denied"))
+      : Promise.resolve();
+}
+
+for (const hasReturned of [false, true]) {
+  const outcome = hasReturned ? "spares one that serves again" : "fences one that is still down";
+  scenario(`a late record for a relative ${outcome}`, {}, async ({ sites, east, west }) => {
+    const first = await settledTimeline(sites, east);
+    stop(east);
+    const restored = await restore(sites, first);
+    denyRecords(west, await settledTimeline(sites, restored));
+    stop(restored);
+    await sites.clock.sleep(2_000);
+    await promote(west, { force: true });
+    stop(west);
+    await sites.clock.sleep(5_000);
+    const survivor = hasReturned ? await recover(sites, restored) : undefined;
+    if (survivor) await settledTimeline(sites, survivor);
+    west.beforeArchiveCall = undefined;
+    await west.restart(10_000);
+    await sites.clock.sleep(15_000);
+    if (survivor === undefined) return await assertFencedOnReturn(sites, restored);
+    equal(await write(survivor), "committed");
+    await sites.until(() => reportsRival(west) && reportsRival(survivor));
+  });
+
+  scenario(`a late record in a previous archive ${outcome}`, {}, async ({ sites, east, west }) => {
+    await settledTimeline(sites, east);
+    stop(east);
+    const moved = "s3://moved";
+    await sites.copyArchive(moved);
+    west.configure({ follow: moved, archive: moved });
+    await west.restart(0);
+    await sites.until(() => west.members.get("west0")?.node.standby?.here?.from === moved);
+    const storeOf = sites.storeOf.bind(sites);
+    sites.storeOf = (url) => storeOf(url === archiveUrl ? "s3://unmounted" : url);
+    await promote(west, { force: true });
+    await sites.clock.sleep(5_000);
+    stop(west);
+    sites.storeOf = storeOf;
+    const survivor = hasReturned ? await recover(sites, east) : undefined;
+    if (survivor) await settledTimeline(sites, survivor);
+    await west.restart(10_000);
+    await sites.clock.sleep(15_000);
+    if (survivor === undefined) await assertFencedOnReturn(sites, east);
+    else equal(await write(survivor), "committed");
+  });
+}
