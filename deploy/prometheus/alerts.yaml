@@ -430,6 +430,14 @@ groups:
           summary: "An access token in use expires soon"
           runbook: docs/runbooks/credentials.md#tokens
 
+      - alert: AnkyloClientCertificateExpired
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="client_certificate_expired"}) == 1
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The certificate that an etcd client last presented has expired"
+          runbook: docs/runbooks/credentials.md#client-certificates
+
       - alert: AnkyloClientCertificateExpiring
         expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="client_certificate_expiring"}) == 1
         for: 5m

@@ -373,7 +373,10 @@ function tokenIn(authorization: string | null): string | undefined {
 
 /** Nothing else of a token changes but its last use. */
 function haveSameSecrets(left: KnownTokens, right: KnownTokens): boolean {
+  const expiredCount = ({ endedTokens = [] }: KnownTokens): number =>
+    endedTokens.filter(({ expired }) => expired !== undefined).length;
   return left.endedTokens?.at(-1)?.id === right.endedTokens?.at(-1)?.id &&
+    expiredCount(left) === expiredCount(right) &&
     left.tokens.length === right.tokens.length &&
     left.tokens.every(({ digest }, place) => digest === right.tokens[place].digest);
 }

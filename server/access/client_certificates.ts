@@ -2,6 +2,7 @@
  * The expiry of the certificates that clients of the etcd port have presented.
  *
  * Only handshakes count. An open connection says nothing about the certificate that its client would present now.
+ * A failed handshake proves no name, so a warning that lasts until the expiry is kept for a fixed time after it.
  *
  * @module
  */
@@ -17,6 +18,7 @@ export interface ClientCertificate {
 
 const nameCountMax = 1_000;
 const idleMs = 25 * 3_600_000;
+const expiredMs = 25 * 3_600_000;
 
 /** Keeps the last certificate of each name. */
 export class ClientCertificates {
@@ -30,15 +32,15 @@ export class ClientCertificates {
     if (this.#byName.size > nameCountMax) this.#byName.delete([...this.#byName.keys()][0]);
   }
 
-  /** Returns the valid certificates that were presented recently. */
+  /** Returns the certificates that were presented recently, and those that have expired in spite of a warning. */
   inUse(nowMs: number): CredentialExpiry[] {
-    return [...this.#byName.values()]
-      .filter(({ endsAtMs, seenAtMs }) => nowMs < endsAtMs && nowMs - seenAtMs < idleMs)
-      .map((certificate) => ({
-        kind: "client_certificate",
-        name: certificate.name,
-        endsAtMs: certificate.endsAtMs,
-        state: isExpiring(certificate, certificate.seenAtMs) ? "expiring" : "valid",
-      }));
+    return [...this.#byName.values()].flatMap((certificate): CredentialExpiry[] => {
+      const { name, endsAtMs, seenAtMs } = certificate;
+      if (Math.min(nowMs, endsAtMs) - seenAtMs >= idleMs) return [];
+      const expiry = { kind: "client_certificate", name, endsAtMs } as const;
+      const isLate = isExpiring(certificate, seenAtMs);
+      if (nowMs < endsAtMs) return [{ ...expiry, state: isLate ? "expiring" : "valid" }];
+      return isLate && nowMs - endsAtMs < expiredMs ? [{ ...expiry, state: "rejected" }] : [];
+    });
   }
 }

@@ -15,6 +15,7 @@ export type KnownTokens = Pick<AccessState, "tokens" | "endedTokens">;
 /** A secret with an expiry time, which may have passed. */
 export interface TimedSecret {
   readonly kind: "token" | "old_secret";
+  readonly id: string;
   readonly name: string;
   readonly digest: string;
   readonly startsAtMs: number;
@@ -40,20 +41,27 @@ const rejectedIdleMsMax = 300_000;
 export function timedSecrets({ tokens, endedTokens = [] }: KnownTokens): TimedSecret[] {
   const secrets: TimedSecret[] = [];
   for (const token of tokens) {
-    const { name, digest, old, expiresAtMicros = Infinity, usedAtMicros = -Infinity } = token;
+    const { id, name, digest, old, expiresAtMicros = Infinity, usedAtMicros = -Infinity } = token;
     const startsAtMs = (token.renewedAtMicros ?? token.createdAtMicros) / 1_000;
     const [endsAtMs, usedAtMs] = [expiresAtMicros / 1_000, usedAtMicros / 1_000];
     if (endsAtMs < Infinity) {
-      secrets.push({ kind: "token", name, digest, startsAtMs, endsAtMs, usedAtMs });
+      secrets.push({ kind: "token", id, name, digest, startsAtMs, endsAtMs, usedAtMs });
     }
     if (old === undefined) continue;
     const untilMs = Math.min(endsAtMs, old.untilMicros / 1_000);
-    secrets.push({ kind: "old_secret", name, digest: old.digest, startsAtMs, endsAtMs: untilMs });
+    secrets.push({
+      kind: "old_secret",
+      id,
+      name,
+      digest: old.digest,
+      startsAtMs,
+      endsAtMs: untilMs,
+    });
   }
-  for (const { name, expired } of endedTokens) {
+  for (const { id, name, expired } of endedTokens) {
     if (expired === undefined) continue;
     const [startsAtMs, endsAtMs] = [expired.fromMicros / 1_000, expired.atMicros / 1_000];
-    secrets.push({ kind: "token", name, digest: expired.digest, startsAtMs, endsAtMs });
+    secrets.push({ kind: "token", id, name, digest: expired.digest, startsAtMs, endsAtMs });
   }
   return secrets;
 }
@@ -91,14 +99,16 @@ export class TokenExpiries {
   /** Returns the secrets that are in use. */
   inUse(known: KnownTokens, nowMs: number): CredentialExpiry[] {
     return timedSecrets(known).flatMap((secret): CredentialExpiry[] => {
-      const { kind, name, digest, startsAtMs, endsAtMs, usedAtMs = -Infinity } = secret;
+      const { kind, id, name, digest, startsAtMs, endsAtMs, usedAtMs = -Infinity } = secret;
       const { atMs = -Infinity, isRejected = false } = this.#uses.get(digest) ?? {};
       const idleMs = kind === "old_secret"
         ? oldSecretIdleMs
         : Math.min(idleMsMax, Math.max(idleMsMin, (endsAtMs - startsAtMs) / 12));
       if (endsAtMs <= nowMs) {
         const isInUse = isRejected && nowMs - atMs < Math.min(idleMs, rejectedIdleMsMax);
-        return isInUse ? [{ kind, name, endsAtMs, state: "rejected" }] : [];
+        return isInUse
+          ? [{ kind, name, ...kind === "token" && { id }, endsAtMs, state: "rejected" }]
+          : [];
       }
       if (nowMs - Math.max(atMs, usedAtMs) >= idleMs) return [];
       const state = kind === "old_secret" || isExpiring(secret, nowMs) ? "expiring" : "valid";

@@ -10,8 +10,10 @@ export interface CredentialExpiry {
   readonly kind: "token" | "old_secret" | "client_certificate" | "store_credentials";
   /** Only operators may see it. Empty if there is only one of its kind. */
   readonly name: string;
+  /** Of a token that has expired, whose name a new one may have. */
+  readonly id?: string;
   readonly endsAtMs: number;
-  /** `rejected`: it has expired, and a client still presents it. */
+  /** `rejected`: it has expired, and a client still presents it, or has presented no other. */
   readonly state: "valid" | "expiring" | "rejected";
 }
 

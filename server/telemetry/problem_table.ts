@@ -323,7 +323,9 @@ const table = {
     metric: "token_end_time",
     alert: { name: "TokenExpired", delayMinutes: 1 },
     runbook: "credentials.md#tokens",
-    nextStep: "Give the client a valid token, or stop it",
+    nextStep:
+      "Give the client a valid token, or end the report: ankylo token revoke with the expired " +
+      "token's ID, or another rotation if a previous secret is named",
   },
   token_expiring: {
     severity: "warning",
@@ -333,6 +335,14 @@ const table = {
     runbook: "credentials.md#tokens",
     nextStep:
       "Renew it with ankylo token rotate --ttl --keep-old, and give the clients its current secret",
+  },
+  client_certificate_expired: {
+    severity: "warning",
+    condition: "The certificate that an etcd client last presented has expired",
+    metric: "client_certificate_end_time",
+    alert: { name: "ClientCertificateExpired", delayMinutes: 0 },
+    runbook: "credentials.md#client-certificates",
+    nextStep: "Renew the certificate, and reconnect the client",
   },
   client_certificate_expiring: {
     severity: "warning",

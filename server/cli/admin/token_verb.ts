@@ -109,7 +109,11 @@ export function defineToken(command: Command, io: CliIo): void {
       const answer = await client.json(`${await pathOf(client, named)}/rotate`, request);
       await printSecret(io, answer, options);
     });
-  verb("revoke", "revoke a token and close its open streams", "token revoke shop --cascade")
+  verb(
+    "revoke",
+    "revoke a token, even an expired one, and close its open streams",
+    "token revoke shop --cascade",
+  )
     .argument("<token-name>", "name or id of the token")
     .option("--cascade", "also revoke the tokens that it created, recursively")
     .addOption(
@@ -120,9 +124,12 @@ export function defineToken(command: Command, io: CliIo): void {
     .action(async (named: string, options: RevokeOptions) => {
       const client = clientOf(io, options);
       const query = options.cascade ? "?made=true" : options.keepDescendants ? "?made=false" : "";
-      const answer = await client.json(`${await pathOf(client, named)}${query}`, {
-        method: "DELETE",
-      });
+      const answer = await client.json(
+        `${await pathOf(client, named, { withExpired: true })}${query}`,
+        {
+          method: "DELETE",
+        },
+      );
       if (options.output === "json") return await printJson(io, answer);
       await io.write(`revoked ${(answer.revoked as readonly string[]).join(", ")}\n`);
     });
@@ -150,9 +157,16 @@ async function runCreate(io: CliIo, name: string, options: CreateOptions): Promi
   await printSecret(io, await clientOf(io, options).json(route, { method: "POST", json }), options);
 }
 
-/** Returns the path of a token. An id counts before a name, which its maker has chosen. */
-async function pathOf(client: ServerCalls, named: string): Promise<`${typeof route}/${Segment}`> {
-  const tokens = (await client.json<Tokens>(route)).tokens;
+/** Returns the path of a token. An id counts before a name, which its maker has chosen, and a valid token before an expired one. */
+async function pathOf(
+  client: ServerCalls,
+  named: string,
+  { withExpired = false } = {},
+): Promise<`${typeof route}/${Segment}`> {
+  const { tokens: valid, ended = [] } = await client.json<Tokens>(
+    `${route}${withExpired ? "?ended=true" : ""}`,
+  );
+  const tokens = [...valid, ...ended.filter(({ revocable }) => revocable).reverse()];
   // Whoever has found a token that leaked has all of it at hand.
   const asked = /^ank_([0-9a-f]+)_[0-9a-f]{64}$/.exec(named)?.[1] ?? named;
   const token = tokens.find(({ id }) => id === asked) ?? tokens.find(({ name }) => name === asked);

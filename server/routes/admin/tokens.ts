@@ -122,7 +122,11 @@ const problems = [...writeProblems, "refused"] as const;
 
 export const tokensSchema = objectSchema("Tokens", {
   tokens: listSchema(tokenSchema),
-  "ended?": listSchema(objectSchema("EndedToken", { id: "string", name: "string" })),
+  "ended?": listSchema(objectSchema("EndedToken", {
+    id: "string",
+    name: "string",
+    "revocable?": described("boolean", "True if it has expired, and the caller can revoke it"),
+  })),
 });
 
 /** Returns the routes of tokens. */
@@ -258,7 +262,7 @@ export function tokenRoutes(authenticator: Authenticator) {
       operation: "revokeToken",
       // A leaked token can exhaust its issuer's rate limit; the issuer must still revoke it.
       traits: { ...traits.localAdmin, isRateLimited: false },
-      summary: "Revoke a token",
+      summary: "Revoke a token, even one that has expired",
       parameters: {
         id: "Token ID",
         made:
@@ -270,7 +274,8 @@ export function tokenRoutes(authenticator: Authenticator) {
       async handle(exchange, { made: cascades }) {
         checkIsAdmin(exchange.caller);
         const tokens = await tokensOf(exchange);
-        const { id } = tokenOfId(exchange.caller, tokens, exchange.path.slice(path.length + 1));
+        const known = [...tokens, ...expiredTokensOf(exchange)];
+        const { id } = tokenOfId(exchange.caller, known, exchange.path.slice(path.length + 1));
         const descendants = tokens.filter(({ makers }) => makers.includes(id));
         if (cascades === undefined && descendants.length > 0) throw hasDescendants(descendants);
         // Without a choice, a descendant that is issued concurrently must not survive.
@@ -395,23 +400,45 @@ async function tokensOf(exchange: MainExchange): Promise<readonly MadeToken[]> {
   return cluster.access.tokens.filter((token) => (token.expiresAtMicros ?? Infinity) > nowMicros);
 }
 
-/** Their permissions are not kept, so a limited caller sees those that it has issued. */
+type Revocable = Pick<MadeToken, "id" | "rights">;
+
+/** Returns the expired tokens whose secrets the cluster still recognizes. */
+function expiredTokensOf({ context: { cluster } }: MainExchange): Revocable[] {
+  const { tokens, endedTokens = [] } = cluster.access;
+  const nowMicros = cluster.nowMicros();
+  return [
+    ...endedTokens.flatMap(({ id, expired }) => expired ? [{ id, rights: expired.rights }] : []),
+    ...tokens.filter((token) => (token.expiresAtMicros ?? Infinity) <= nowMicros),
+  ];
+}
+
+/** A revoked token's permissions are not kept, so a limited caller sees it only if it has issued it. */
 function endedTokensOf(
-  { caller, context: { cluster } }: MainExchange,
-): { id: string; name: string }[] {
+  exchange: MainExchange,
+): { id: string; name: string; revocable?: boolean }[] {
+  const { caller, context: { cluster } } = exchange;
+  const revocable = new Set(
+    expiredTokensOf(exchange).filter((one) => manages(caller, one)).map(({ id }) => id),
+  );
   const { tokens, endedTokens = [] } = cluster.access;
   const nowMicros = cluster.nowMicros();
   const expired = tokens.filter((token) => (token.expiresAtMicros ?? Infinity) <= nowMicros);
   return [...endedTokens, ...expired]
-    .filter(({ makers }) => caller.rights.isAll || makers.includes(caller.id))
-    .map(({ id, name }) => ({ id, name }));
+    .filter(({ id, makers }) =>
+      caller.rights.isAll || makers.includes(caller.id) || revocable.has(id)
+    )
+    .map(({ id, name }) => ({ id, name, ...revocable.has(id) && { revocable: true } }));
 }
 
-function manages({ rights }: Caller, token: MadeToken): boolean {
+function manages({ rights }: Caller, token: Revocable): boolean {
   return token.rights.every(({ prefix }) => rights.covers("admin", prefixRange(prefix)));
 }
 
-function tokenOfId(caller: Caller, tokens: readonly MadeToken[], id: string): MadeToken {
+function tokenOfId<Token extends Revocable>(
+  caller: Caller,
+  tokens: readonly Token[],
+  id: string,
+): Token {
   const token = tokens.find((token) => token.id === id);
   if (token !== undefined) {
     if (manages(caller, token)) return token;

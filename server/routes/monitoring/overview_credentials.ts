@@ -30,6 +30,7 @@ const titles: Readonly<Record<CredentialExpiry["kind"], string>> = {
 const summaries = {
   token_expired: "A client uses an access token that has expired",
   token_expiring: "A client uses an access token that expires soon",
+  client_certificate_expired: "An etcd client's certificate has expired, and no renewal was seen",
   client_certificate_expiring: "An etcd client uses a certificate that expires soon",
   archive_credentials_expiring: "The credentials for a bucket are not being renewed",
 } as const satisfies Partial<Record<ClusterProblemCode, string>>;
@@ -95,13 +96,16 @@ export function credentialProblems(
 }
 
 function codeOf({ kind, state }: CredentialExpiry): Code {
-  if (kind === "client_certificate") return "client_certificate_expiring";
+  if (kind === "client_certificate") {
+    return state === "rejected" ? "client_certificate_expired" : "client_certificate_expiring";
+  }
   if (kind === "store_credentials") return "archive_credentials_expiring";
   return state === "rejected" ? "token_expired" : "token_expiring";
 }
 
-function expiryText({ kind, name, endsAtMs, state }: CredentialExpiry): string {
+function expiryText({ kind, name, id, endsAtMs, state }: CredentialExpiry): string {
   const time = new Date(endsAtMs).toISOString();
   if (kind === "store_credentials") return `${titles[kind]} are valid until ${time}`;
-  return `${titles[kind]} ${name} ${state === "rejected" ? "expired" : "expires"} at ${time}`;
+  const named = id === undefined ? name : `${name} (ID ${id})`;
+  return `${titles[kind]} ${named} ${state === "rejected" ? "expired" : "expires"} at ${time}`;
 }

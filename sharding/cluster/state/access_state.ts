@@ -55,6 +55,8 @@ export interface EndedToken extends Pick<MadeToken, "id" | "name" | "makers"> {
   /** Lets a node recognize a client that still uses an expired token. From protocol 20. */
   readonly expired?: {
     readonly digest: string;
+    /** They decide who may revoke it, which removes this record. */
+    readonly rights: readonly Right[];
     readonly fromMicros: number;
     readonly atMicros: number;
   };
@@ -182,13 +184,37 @@ export function withAccess(
       const gone = change.step === "revoke"
         ? living.filter((token) => !tokens.includes(token))
         : [];
-      return {
+      const next: AccessState = {
         ...withTokens(state, tokens, protocol >= 20 ? atMicros : undefined),
         revokedIds: [...revokedIds, ...gone.map(({ id }) => id)].slice(-accessLimits.tokenCount),
         isClosed: state.isClosed || tokens.length > 0,
       };
+      return change.step === "revoke" ? withExpiredRevoked(next, change) : next;
     }
   }
+}
+
+type Revocation = Extract<AccessChange, { step: "revoke" }>;
+
+function isRevokedBy(
+  token: Pick<MadeToken, "id" | "makers">,
+  { id, withMade }: Revocation,
+): boolean {
+  return token.id === id || (withMade && token.makers.includes(id));
+}
+
+/** Forgets the secrets of the expired tokens that a revocation covers. Before protocol 20 none is recorded. */
+function withExpiredRevoked(state: AccessState, change: Revocation): AccessState {
+  const { endedTokens = [], revokedIds = [] } = state;
+  const gone = endedTokens.filter((token) => token.expired && isRevokedBy(token, change));
+  if (gone.length === 0) return state;
+  return {
+    ...state,
+    endedTokens: endedTokens.map((token) =>
+      gone.includes(token) ? { id: token.id, name: token.name, makers: token.makers } : token
+    ),
+    revokedIds: [...revokedIds, ...gone.map(({ id }) => id)].slice(-accessLimits.tokenCount),
+  };
 }
 
 /**
@@ -204,13 +230,13 @@ export function withTokens(
   const ids = new Set(tokens.map(({ id }) => id));
   const ended = state.tokens.filter(({ id }) => !ids.has(id))
     .map((token): EndedToken => {
-      const { id, name, makers, digest, expiresAtMicros: atMicros = Infinity } = token;
+      const { id, name, makers, digest, rights, expiresAtMicros: atMicros = Infinity } = token;
       const fromMicros = token.renewedAtMicros ?? token.createdAtMicros;
       return {
         id,
         name,
         makers,
-        ...atMicros <= nowMicros && { expired: { digest, fromMicros, atMicros } },
+        ...atMicros <= nowMicros && { expired: { digest, rights, fromMicros, atMicros } },
       };
     });
   if (ended.length === 0) return { ...state, tokens };
@@ -232,10 +258,7 @@ function changedTokens(
         : token
     );
   }
-  if (change.step === "revoke") {
-    const { id, withMade } = change;
-    return tokens.filter((token) => token.id !== id && !(withMade && token.makers.includes(id)));
-  }
+  if (change.step === "revoke") return tokens.filter((token) => !isRevokedBy(token, change));
   const known = tokens.find(({ id }) => id === change.id);
   if (known === undefined) return { code: "unknown_token", reason: "There is no such token" };
   if (known.digest === change.digest) return tokens;

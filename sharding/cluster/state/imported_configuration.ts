@@ -106,7 +106,7 @@ function hasOnlyExpired(
   { id, makers }: MadeToken,
   importedDigest: string,
 ): boolean {
-  // A cascading revocation passes over an expired token.
+  // An imported revocation passes over an expired descendant.
   return endedTokens.findLast((one) => one.id === id)?.expired?.digest === importedDigest &&
     !makers.some((maker) => revokedIds.includes(maker));
 }

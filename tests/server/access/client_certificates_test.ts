@@ -1,6 +1,8 @@
 import { deepEqual, match } from "node:assert/strict";
 import { once } from "node:events";
 import tls from "node:tls";
+import { ClientCertificates } from "../../../server/access/client_certificates.ts";
+import { credentialProblems } from "../../../server/routes/monitoring/overview_credentials.ts";
 import { createServer, readConfig } from "../../../server/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { authority, issue, mount } from "../../support/certificate_authority.ts";
@@ -57,4 +59,28 @@ Deno.test({
         await server.stop();
       }
     }),
+});
+
+Deno.test("A client certificate stays a problem for 25 hours after its expiry, or until it is renewed", () => {
+  const hourMs = 3_600_000;
+  const certificate = { name: "app", startsAtMs: -1_000 * hourMs, endsAtMs: 0 };
+  const seen = new ClientCertificates();
+  const codesAt = (hours: number): string[] => {
+    const credentials = seen.inUse(hours * hourMs).filter(({ state }) => state !== "valid");
+    return credentialProblems({ told: new Map([["n1", { credentials }]]) }).map(({ code }) => code);
+  };
+  seen.note(certificate, -24 * hourMs);
+  const expired = ["client_certificate_expired"];
+  deepEqual([-1, 0, 24.9, 25].map(codesAt), [
+    ["client_certificate_expiring"],
+    expired,
+    expired,
+    [],
+  ]);
+  seen.note({ name: "app", startsAtMs: 0, endsAtMs: 1_000 * hourMs }, hourMs);
+  deepEqual(codesAt(2), []);
+  // Neither a client that has left, nor one that has not reconnected since early in a short lifetime.
+  seen.note(certificate, -26 * hourMs);
+  seen.note({ name: "job", startsAtMs: -2 * hourMs, endsAtMs: 0 }, -hourMs);
+  deepEqual(codesAt(1), []);
 });

@@ -159,3 +159,50 @@ Deno.test("A rotation neither shortens a token, nor extends it beyond the caller
   equal((await (await rotate("r", admin.id, "2h")).json()).code, "upgrading");
   equal(await h.use(admin.token), 200);
 });
+
+Deno.test("Revoking an expired token ends its problem for good, with the usual permission", async () => {
+  for (const isReplaced of [false, true]) {
+    using h = serving();
+    const { id, token } = await h.make("shop", "1m");
+    const adminOf = async (prefix: string): Promise<string> =>
+      (await h.json("r", "POST", path, {
+        name: `${prefix}-admin`,
+        rights: [{ prefix: `${prefix}/`, can: "admin" }],
+      })).token;
+    const [own, foreign] = [await adminOf("shop"), await adminOf("mail")];
+    h.skip(2 * minuteMs);
+    // Any change moves an expired token to the list of ended ones.
+    const successor = isReplaced ? await h.make("shop") : undefined;
+    equal(await h.use(token), 401);
+    match((await h.problems())[0].detail, new RegExp(`the token shop \\(ID ${id}\\) expired`));
+    const ended = async (by: string) => (await h.json(by, "GET", `${path}?ended=true`)).ended;
+    deepEqual([await ended(own), await ended(foreign)], [
+      [{ id, name: "shop", revocable: true }],
+      [],
+    ]);
+    await problem(await h.call(foreign, "DELETE", `${path}/${id}`), 403, "forbidden");
+    await problem(await h.call(own, "POST", `${path}/${id}/rotate`, {}), 404, "not_found");
+    deepEqual(await h.codes(), ["token_expired"]);
+    deepEqual(await h.json(own, "DELETE", `${path}/${id}`), { revoked: [id] });
+    deepEqual([await h.use(token), await h.codes()], [401, []]);
+    deepEqual([await ended("r"), h.cluster.access.revokedIds], [[{ id, name: "shop" }], [id]]);
+    await problem(await h.call(own, "DELETE", `${path}/${id}`), 404, "not_found");
+    if (successor) equal(await h.use(successor.token), 200);
+  }
+});
+
+Deno.test("A cascading revocation, or another rotation, ends the problem of an expired secret", async () => {
+  using h = serving();
+  const admin = await h.make("shop", undefined, "admin");
+  const rights = [{ prefix: "shop/", can: "read" }];
+  const child = await h.json(admin.token, "POST", path, { name: "child", ttl: "1m", rights });
+  const rotate = () => h.json("r", "POST", `${path}/${admin.id}/rotate`, { keepOld: "1m" });
+  await rotate();
+  h.skip(2 * minuteMs);
+  deepEqual([await h.use(admin.token), await h.codes()], [401, ["token_expired"]]);
+  await rotate();
+  deepEqual([await h.use(admin.token), await h.codes()], [401, []]);
+  deepEqual([await h.use(child.token), await h.codes()], [401, ["token_expired"]]);
+  await h.json("r", "DELETE", `${path}/${admin.id}?made=true`);
+  deepEqual([await h.use(child.token), await h.codes()], [401, []]);
+});

@@ -174,7 +174,7 @@ export class MemoryCluster implements ClusterAdmin {
     if (this.failure !== undefined) return Promise.reject(this.failure);
     this.commands.push(command);
     if (command.kind !== "access") return Promise.resolve(this.outcome);
-    const access = withAccess(this.access, command.change, this.nowMicros());
+    const access = withAccess(this.access, command.change, this.nowMicros(), [], 20);
     if ("code" in access) return Promise.resolve({ isDone: false, ...access });
     this.access = access;
     this.tellAccess();

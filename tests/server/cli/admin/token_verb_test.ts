@@ -49,3 +49,22 @@ Deno.test("token create without rights is wrong usage", async () => {
   equal(exitCode, 2);
   match(stderr, /specify --read, --write, --admin or --all/);
 });
+
+Deno.test("token revoke finds an expired token, but prefers a valid one of the same name", async () => {
+  const tokens = [{ id: "a1", name: "shop" }];
+  const ended = [["b1", "shop"], ["b2", "mail"], ["b3", "mail"]]
+    .map(([id, name]) => ({ id, name, revocable: true }));
+  await using server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, (request) => {
+    const { pathname, searchParams } = new URL(request.url);
+    if (request.method === "DELETE") {
+      return Response.json({ revoked: pathname.split("/").slice(-1) });
+    }
+    const all = [...ended, { id: "c1", name: "mail" }];
+    return Response.json({ tokens, ...searchParams.has("ended") && { ended: all } });
+  });
+  const url = `http://127.0.0.1:${server.addr.port}`;
+  for (const [named, id] of [["shop", "a1"], ["b1", "b1"], ["mail", "b3"]]) {
+    equal((await cli(["token", "revoke", named, "--url", url])).stdout, `revoked ${id}\n`);
+  }
+  match((await cli(["token", "rotate", "mail", "--url", url])).stderr, /^ankylo: not_found: /);
+});
