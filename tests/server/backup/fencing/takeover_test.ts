@@ -289,13 +289,14 @@ for (const hasReturned of [false, true]) {
     stop(restored);
     await sites.clock.sleep(2_000);
     await promote(west, { force: true });
-    stop(west);
-    await sites.clock.sleep(5_000);
+    await settledTimeline(sites, west);
+    // A promotion's version may be two minutes ahead of the clock.
+    await sites.clock.sleep(125_000);
     const survivor = hasReturned ? await recover(sites, restored) : undefined;
     if (survivor) await settledTimeline(sites, survivor);
     west.beforeArchiveCall = undefined;
-    await west.restart(10_000);
-    await sites.clock.sleep(15_000);
+    await sites.until(() => west.members.get("west0")?.node.fencing.job.failure === undefined);
+    await sites.clock.sleep(5_000);
     if (survivor === undefined) return await assertFencedOnReturn(sites, restored);
     equal(await write(survivor), "committed");
     await sites.until(() => reportsRival(west) && reportsRival(survivor));
