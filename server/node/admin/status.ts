@@ -170,8 +170,11 @@ export class ClusterStatus {
   nonVoters(): NonVoters {
     const { metaGroup, dataGroups } = this.#parts;
     const voting = votingMembers(this.members());
-    const namesOutside = ({ membership: { voters } }: AdminGroup) =>
-      voting.filter(({ nodeId }) => !voters.includes(nodeId)).map(({ name }) => name);
+    const namesOutside = ({ membership: { voters, votersOutgoing } }: AdminGroup) => {
+      // A group needs a majority of its old voters until the change is complete.
+      const needed = votersOutgoing.length > 0 ? votersOutgoing : voters;
+      return voting.filter(({ nodeId }) => !needed.includes(nodeId)).map(({ name }) => name);
+    };
     const groups = new Map(dataGroups.map((group) => [group.groupId, group]));
     const unplaced = shardsOf(this.#parts).current.filter(({ placement }) => !placement);
     return {
