@@ -24,6 +24,8 @@ export class Cluster {
   readonly stopping = new Set<string>();
   /** The largest size that it has had, which determines what its layout is meant to allow. */
   peak: Size = { dataCount: 0, voterCount: 0, zoneCount: 0 };
+  /** The nodes and zones that an operator has accepted as failure points. */
+  acceptedPoints: ReadonlySet<string> = new Set();
   /** Set once it has archived while another primary did. */
   hasRunBeside = false;
   /** The primary that a standby follows. */

@@ -84,6 +84,8 @@ export async function acceptLayout(stage: Stage): Promise<void> {
   const { primary } = stage;
   await checkStatus(stage, primary);
   primary.peak = primary.size;
+  const domains = new Map([...primary.machines, ...primary.zones]);
+  primary.acceptedPoints = new Set(failurePoints(groupsOf(primary.site), domains).keys());
   const { code, text } = await stage.command("cluster-settings --accept-layout");
   if (code !== 0) {
     throw new FalseClaimError("becomes green", `the layout cannot be accepted\n${text}`);
@@ -95,7 +97,8 @@ export async function acceptLayout(stage: Stage): Promise<void> {
 function dispensableDomains({ plan }: Stage, cluster: Cluster): Map<string, string[]> {
   const { machines, zones, peak: { voterCount, zoneCount } } = cluster;
   if (plan.replicaCount < 3) return new Map();
-  return new Map([...voterCount >= 3 ? machines : [], ...zoneCount >= 3 ? zones : []]);
+  const domains = [...voterCount >= 3 ? machines : [], ...zoneCount >= 3 ? zones : []];
+  return new Map(domains.filter(([domain]) => !cluster.acceptedPoints.has(domain)));
 }
 
 /** Returns the reasons why a cluster must not be green. */

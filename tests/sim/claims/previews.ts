@@ -76,6 +76,8 @@ export async function addNode(stage: Stage, like?: SiteNodeOptions): Promise<voi
   await checkStatus(stage, primary);
   await stage.sites.until(() => memberNames(site).includes(name));
   await stage.clock.sleep(2_000);
+  // A later removal has ended the acceptance of failure points that this node brings back.
+  if (primary.acceptedPoints.size > 0) await acceptLayout(stage);
   await expectGreen(stage);
   primary.noteSize();
 }

@@ -30,7 +30,10 @@ export function groupsOf(site: Site): Group[] {
       const replica = find(partsOf(member));
       return replica ? { member, membership: replica.membership, ...replica.statistics() } : [];
     }).filter(({ lastIndex }) => lastIndex > 0)
-      .sort((left, right) => right.appliedIndex - left.appliedIndex);
+      // A membership is in force once it is in the log.
+      .sort((left, right) =>
+        right.appliedIndex - left.appliedIndex || right.lastIndex - left.lastIndex
+      );
     const holders = replicas.filter(({ member }) => isWorking(site, member.name))
       .map(({ member }) => [partsOf(member).identity.nodeId, member.name] as const);
     const membership = replicas.at(0)?.membership;

@@ -109,7 +109,10 @@ export async function failOver(stage: Stage): Promise<void> {
     const isNamed = [...cluster.timelines].some((timeline) => warnings.includes(timeline));
     // The warning excuses only a cluster that really ran beside the others.
     if (isNamed && isForced && cluster.hasRunBeside) stage.note("checked: named as not fenced");
-    else await checkReturn(stage, cluster, `the promotion said\n${text}`);
+    else if (isForced && /unknown which clusters are fenced/.test(warnings)) {
+      stage.note("promotion without a promise");
+      cluster.stop();
+    } else await checkReturn(stage, cluster, `the promotion said\n${text}`);
   }
 }
 
