@@ -204,7 +204,8 @@ function shortfallText(before: MetaState, after: MetaState): string | undefined 
     .map(([what, , has, needs]) => `${has} of ${needs} ${what}`);
   if (lacks.length === 0) return undefined;
   return `the cluster has ${lacks.join(" and ")}, which is a problem until you add a node or run ` +
-    "`ankylo cluster-settings --accept-layout`";
+    "`ankylo cluster-settings --accept-layout`. A node that has joined to replace a live one " +
+    "counts as growth, so accept the layout after such a replacement";
 }
 
 function drainedState(state: MetaState, drain: Pick<Member, "nodeId" | "isEmptying">): MetaState {

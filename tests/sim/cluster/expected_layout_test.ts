@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { isLongRun } from "../../support/share.ts";
 import { RemovalScene } from "./removal_scene.ts";
 
@@ -126,3 +126,16 @@ Deno.test(
     deepEqual(await scene.problems(), []);
   },
 );
+
+Deno.test("replacing a live node of two says that the layout must be accepted", long, async () => {
+  using scene = await RemovalScene.open("__");
+  await accept(scene);
+  scene.join("n3");
+  deepEqual(await scene.problems(8_000), []);
+  const { done, warnings } = await scene.order("remove", { name: "n2" });
+  ok(done);
+  match(warnings?.at(-1) ?? "", /2 of 3 voters.*--accept-layout.*after such a replacement/);
+  deepEqual(await scene.problems(), missing);
+  await accept(scene);
+  deepEqual(await scene.problems(), []);
+});
