@@ -28,6 +28,7 @@ import { CertificateHealth } from "./config/certificate_health.ts";
 import { readClusterSetup } from "./config/cluster_settings.ts";
 import type { ServerConfig } from "./config/config.ts";
 import { type Credentials, readCredentials } from "./config/credentials.ts";
+import { readRuntimeCa } from "./config/runtime_ca.ts";
 import { followTokenFile } from "./config/token_file.ts";
 import { CredentialReloader } from "./credential_reloader.ts";
 import { failedResponse, startingResponse } from "./http/unavailable.ts";
@@ -198,7 +199,11 @@ class NodeServer implements Server {
   async #start(): Promise<void> {
     const { config, parts, isAlone } = this.#options;
     const credentials = readCredentials(config);
-    const certificates = new CertificateHealth(credentials, config.number("certWarning"));
+    const certificates = new CertificateHealth(
+      credentials,
+      config.number("certWarning"),
+      readRuntimeCa(),
+    );
     const setup = readClusterSetup(config);
     const archives = readArchives(config);
     // Substitute adapters cannot be passed to another thread.

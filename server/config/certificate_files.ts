@@ -39,7 +39,7 @@ export function followCertificateFiles(config: ServerConfig, parts: CertificateF
     const paths = settingsOf[part].flatMap((name) => config.text(name) ?? []);
     return paths.length === 0 ? [] : [{ part, paths, seen: "", tried: "" }];
   });
-  if (followed.length === 0) return;
+  if (followed.length === 0 && Object.keys(health.endTimes()).length === 0) return;
   const log = new CertificateLog(logger);
   const poll = async (): Promise<void> => {
     for (const files of followed) {

@@ -20,13 +20,15 @@ export interface CertificateProblem {
 }
 
 /** Labels of the metric. */
-type Use = "api" | "peer" | "peer_ca" | "etcd_client_ca";
+type Use = "api" | "api_ca" | "peer" | "peer_ca" | "etcd_client_ca" | "deno_cert";
 
 const titles: Readonly<Record<Use, string>> = {
   api: "API certificate",
+  api_ca: "CA of the API certificate",
   peer: "peer certificate",
   peer_ca: "peer CA certificate",
   etcd_client_ca: "CA certificate for etcd clients",
+  deno_cert: "CA certificate in DENO_CERT",
 };
 const repeatMs = 6 * 3_600_000;
 
@@ -68,8 +70,11 @@ export class CertificateHealth {
   readonly rejections = new Map<CertificatePart, string>();
   readonly warningMs: number;
   readonly #chains = new Map<Use, readonly X509Certificate[]>();
+  readonly #runtimeCa: string;
 
-  constructor(credentials: Pick<Credentials, CertificatePart>, warningMs: number) {
+  /** @param runtimeCa The bundle in `DENO_CERT`. */
+  constructor(credentials: Pick<Credentials, CertificatePart>, warningMs: number, runtimeCa = "") {
+    this.#runtimeCa = runtimeCa;
     this.warningMs = warningMs;
     this.use(credentials);
   }
@@ -77,18 +82,21 @@ export class CertificateHealth {
   /** Records the certificates that are in use from now on. */
   use({ tls, peerTls }: Pick<Credentials, CertificatePart>): void {
     const peer = peerTls && chainOf(peerTls.cert, peerTls.ca);
-    // A bundle counts as valid until its last certificate expires.
-    const clientCa = certificatesIn(tls?.etcdClientCa ?? "")
-      .sort((left, right) => right.validToDate.getTime() - left.validToDate.getTime());
+    // No setting names the CA of the API certificate, but one of the bundles may have it.
+    const bundles = [peerTls?.ca, tls?.etcdClientCa, this.#runtimeCa].join("\n");
+    const apiCa = tls && chainOf(tls.cert, bundles).authority;
     const chains = [
       ["api", tls && chainOf(tls.cert).own],
       ["peer", peer?.own],
       // Other CAs in the bundle are reported by the members that depend on them.
       ["peer_ca", peer?.authority && [peer.authority]],
-      ["etcd_client_ca", clientCa.slice(0, 1)],
+      ["etcd_client_ca", lastToExpireIn(tls?.etcdClientCa)],
+      ["deno_cert", lastToExpireIn(this.#runtimeCa)],
     ] as const;
     this.#chains.clear();
     for (const [use, chain] of chains) if (chain?.length) this.#chains.set(use, chain);
+    const covered = [...this.#chains.values()].flat().map(({ fingerprint256 }) => fingerprint256);
+    if (apiCa && !covered.includes(apiCa.fingerprint256)) this.#chains.set("api_ca", [apiCa]);
   }
 
   /** Returns when each certificate or its chain expires, in seconds since 1970. */
@@ -116,6 +124,12 @@ export class CertificateHealth {
     }
     return found;
   }
+}
+
+/** A bundle counts as valid until its last certificate expires. */
+function lastToExpireIn(bundle = ""): X509Certificate[] {
+  return certificatesIn(bundle)
+    .sort((left, right) => right.validToDate.getTime() - left.validToDate.getTime()).slice(0, 1);
 }
 
 function endMsOf(chain: readonly X509Certificate[]): number {

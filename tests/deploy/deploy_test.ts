@@ -299,7 +299,7 @@ Deno.test("the service and the image have the printed permissions of a node that
       .replace(",/etc/ankylo", `$&${roleTokens}`).replaceAll(",/backup", `,/backup${morePaths}`)
       // The image runs the bundle.
       .replace(/,\/ankylo\/\S+deno\.json/, ",/ankylo/lib")
-      .replace(",no_proxy", `$&${forImports}`);
+      .replace(",no_proxy", `$&,DENO_CERT${forImports}`);
     const flagsOf = (text: string) =>
       text.replaceAll("'", "").match(/--(allow-|v8-|no-prompt)\S*/g);
     deepEqual(flagsOf(Deno.readTextFileSync(root + path)), flagsOf(widened), path);

@@ -52,7 +52,8 @@ export const metricSections: readonly MetricSection[] = [
     title: "Credentials",
     paths: /^(certificate|client_certificate|token|store_credentials)_/,
     note:
-      "`use` is `api`, `peer`, `peer_ca`, `etcd_client_ca` or `link_ca`, the earliest of all links. " +
+      "`use` is `api`, `peer`, `peer_ca`, `etcd_client_ca`, `deno_cert`, `api_ca` (unless another use covers that CA) " +
+      "or `link_ca`, the earliest of all links. " +
       "A metric is absent while the node sees no such [credential in use](problems.md#credentials-in-use).",
   },
   {

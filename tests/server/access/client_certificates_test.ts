@@ -18,8 +18,8 @@ Deno.test({
   fn: () =>
     withFolder(async (folder) => {
       const [issuer, successor] = [await authority("old", { to: 10 }), await authority("new")];
-      const own = await issue("node", { issuer });
-      mount(folder, own);
+      const own = await issue("node", { issuer: await authority("servers") });
+      mount(folder, { ...own, ca: issuer.ca });
       const flags = {
         ...{ dataDir: `${folder}/data`, listen: "127.0.0.1:0", etcdListen: "127.0.0.1:0" },
         ...{ tlsCert: `${folder}/cert`, tlsKey: `${folder}/key`, etcdClientCa: `${folder}/ca` },
@@ -49,7 +49,7 @@ Deno.test({
         const metrics = await read("/metrics");
         match(metrics, /^ankylo_certificate_end_time\{use="etcd_client_ca"\} \d+$/m);
         match(metrics, /^ankylo_client_certificate_end_time \d+$/m);
-        mount(folder, { ...own, ca: own.ca + successor.ca });
+        mount(folder, { ...own, ca: issuer.ca + successor.ca });
         await server.reload();
         // A short-lived certificate is not reported early in its life.
         await connect(await issue("app", { issuer: successor, from: -1, to: 1 }));
