@@ -495,7 +495,8 @@ Deno.test("GET /v1/overview tells a tenant of trouble, but not the texts of its 
     archives: noArchives({ states: () => [archive] as never, status: () => archive as never }),
   });
   const { send, asRoot } = await tenancy(shopRights, harness(config, node));
-  for (const [by, count] of [[asRoot, 3], [send, 0]] as const) {
+  // The two verdicts repeat the detail of a problem.
+  for (const [by, count] of [[asRoot, 5], [send, 0]] as const) {
     const text = await (await by("GET", "/v1/overview")).text();
     equal(text.split("secret/").length - 1, count);
     const codes = JSON.parse(text).problems.map(({ code }: { code: string }) => code);

@@ -85,6 +85,8 @@ Deno.test("An open watch is a use of its token", async () => {
   equal(watch.status, 200);
   h.skip(50 * minuteMs);
   h.clock.advance(1_000);
+  // The HTTP workers of the harness report after a request, and not on a timer.
+  await h.metrics();
   deepEqual(await h.codes(), ["token_expiring"]);
   await watch.body?.cancel();
 });

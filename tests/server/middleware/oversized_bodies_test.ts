@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { packMessage } from "../../../server/wire/message_pack.ts";
+import { hasJustCollected } from "../../../storage/env/mod.ts";
 import { harness, problem } from "../../support/server/harness.ts";
 import { settled } from "../../support/server/held_calls.ts";
 import { isLongRun } from "../../support/share.ts";
@@ -128,7 +129,10 @@ Deno.test("a large request that the process cannot hold is refused, and a small 
     const headers = { ...json, "ankylo-timeout": "10m" };
     const body = JSON.stringify(request);
     Promise.resolve(h.send("POST", "/v1/txn", { headers, body })).then((one) => response = one);
-    for (await settled(); response === undefined; await settled()) h.clock.advance(50);
+    for (await settled(); response === undefined; await settled()) {
+      // The rest after a collection passes in real time, so virtual deadlines must wait for it.
+      if (!hasJustCollected()) h.clock.advance(50);
+    }
     const text = await response.text();
     return response.ok ? "served" : JSON.parse(text).detail;
   };
