@@ -110,7 +110,9 @@ export interface RestoreReport extends BuildOutcome {
 const clusterIdSizeBytes = 16;
 /** The distance of the first new version from the local clock, which may be a little behind the old cluster's. */
 const marginMicros = 1_000_000;
-/** The margin after the end of an archive that is ahead of the clock. It covers later, unarchived writes. */
+/** An archive may end this far ahead of a correct clock: a restored cluster starts ahead by its own margin. */
+const leadMicrosMax = 2 * marginMicros;
+/** The margin after the end of an archive that is further ahead. It covers later, unarchived writes. */
 const marginAheadMicros = 60_000_000;
 /** The first Raft log file holds only a few records. The node continues with files of its configured size. */
 const segmentSizeBytesMin = 65_536;
@@ -253,7 +255,13 @@ export async function newestVersion(store: ObjectStore): Promise<number> {
 
 /** Returns a first version for a new cluster, above all that the archived cluster can have issued. */
 export function firstVersionAfter(newest: number, nowMicros: number): number {
-  return newest > nowMicros ? newest + marginAheadMicros : nowMicros + marginMicros;
+  if (isFarAhead(newest, nowMicros)) return newest + marginAheadMicros;
+  return Math.max(newest, nowMicros) + marginMicros;
+}
+
+/** Returns true if only a wrong clock explains how far the newest version of an archive is ahead. */
+export function isFarAhead(newest: number, nowMicros: number): boolean {
+  return newest > nowMicros + leadMicrosMax;
 }
 
 /** Returns the applied state of a new tree: as if Raft entry 1 had written its data, with no history before the target. */

@@ -31,7 +31,7 @@ import {
   withNewPast,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
-import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
+import { firstVersionAfter, isFarAhead, newestVersion } from "../restore/restored_folder.ts";
 import { chooseRetryScope } from "./record_import.ts";
 import type { ReplayContext } from "./replay_context.ts";
 import { catchUp, emptySpan, type ShardImports } from "./shard_imports.ts";
@@ -127,8 +127,8 @@ export class ShardRelease {
     const waited = Math.max(0, now - (node.firstRelease?.startedAt ?? now));
     const last = Math.max(now, firstVersionAfter(newest, now) - 1 - waited);
     // Waiting for a short margin keeps the versions in step with the clock.
-    if (newest <= now) await pause((last - now) / 1_000, { clock, signal });
-    else await this.#imports.advanceVersionsPast(last);
+    if (isFarAhead(newest, now)) await this.#imports.advanceVersionsPast(last);
+    else await pause((last - now) / 1_000, { clock, signal });
     return last;
   }
 

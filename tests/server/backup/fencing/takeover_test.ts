@@ -82,6 +82,31 @@ scenario("a promotion names a restored primary that runs, and both report it", {
   equal(await write(restored), "committed");
 });
 
+scenario(
+  "a promotion keeps to the clock although the archive is slightly ahead",
+  {},
+  async ({ sites, east, west }) => {
+    const first = await settledTimeline(sites, east);
+    stop(east);
+    // The standby does not replay this cluster, and so does not adopt its time.
+    const restored = await restore(sites, first, { clockAheadMs: 1_500 });
+    await settledTimeline(sites, restored);
+    let isPromoted = false;
+    const writing = (async (): Promise<void> => {
+      for (; !isPromoted; await sites.clock.sleep(100)) await write(restored);
+    })();
+    await sites.clock.sleep(5_000);
+    await promote(west, { force: true });
+    isPromoted = true;
+    await writing;
+    equal(await write(west), "committed");
+    const { entries } = await west.scan();
+    const newest = Math.max(...entries.map(({ version }) => version));
+    const aheadMs = (newest - sites.clock.wallMicros()) / 1_000;
+    ok(Math.abs(aheadMs) < 500, `Commit times are ${aheadMs} ms ahead`);
+  },
+);
+
 scenario("a promotion fences a standby that was promoted earlier", {}, async (pair) => {
   const { sites, east, west } = pair;
   const spare = await openStandby(sites, east);

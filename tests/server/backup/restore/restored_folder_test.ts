@@ -199,6 +199,12 @@ Deno.test("firstVersionAfter() stays ahead of versions that ran ahead of the clo
   ok(firstVersionAfter(year, 10) >= year + 60 * second);
 });
 
+Deno.test("firstVersionAfter() keeps the short margin after an archive that is slightly ahead", () => {
+  for (const lead of [1, second / 2, 2 * second]) {
+    equal(firstVersionAfter(hour + lead, hour), hour + lead + second);
+  }
+});
+
 Deno.test("A restored cluster reads what came back, and refuses what was given up", async () => {
   const { node, report: { abandoned } } = await restored(await smallArchive(), start + 2);
   await using _ = node;
