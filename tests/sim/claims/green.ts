@@ -40,11 +40,13 @@ export async function monitorStatus(stage: Stage): Promise<never> {
   }
 }
 
-/** Waits until a cluster without faults is green. */
+/** Waits until a cluster without faults is green. The operator first accepts a failure point that no placement avoids. */
 export async function expectGreen(stage: Stage, cluster: Cluster = stage.primary): Promise<void> {
   const { clock, settings } = stage;
   // The status rightly asks for `--archive` on every data node.
   if (cluster.dataNodes.some((name) => settings.get(name)?.isArchiving === false)) return;
+  const crowded = indispensableZone(stage, cluster);
+  if (crowded !== undefined && !cluster.acceptedPoints.has(crowded)) await acceptLayout(stage);
   const startMs = clock.monotonicMs();
   for (let pauseMs = 250;; pauseMs = Math.min(2 * pauseMs, 5_000)) {
     const isLast = clock.monotonicMs() - startMs >= greenMsMax;
@@ -99,6 +101,15 @@ function dispensableDomains({ plan }: Stage, cluster: Cluster): Map<string, stri
   if (plan.replicaCount < 3) return new Map();
   const domains = [...voterCount >= 3 ? machines : [], ...zoneCount >= 3 ? zones : []];
   return new Map(domains.filter(([domain]) => !cluster.acceptedPoints.has(domain)));
+}
+
+/** Returns the one of three or more zones that has half of the votes in every group of the configured size. */
+function indispensableZone({ plan }: Stage, { zones, site }: Cluster): string | undefined {
+  if (zones.size < 3) return undefined;
+  return zones.entries().find(([, nodes]) => {
+    const otherCount = site.names.length - nodes.length;
+    return nodes.length >= otherCount && 2 * otherCount <= plan.replicaCount;
+  })?.[0];
 }
 
 /** Returns the reasons why a cluster must not be green. */
