@@ -95,7 +95,12 @@ Deno.test("commands in deploy/ have verbs and flags that exist", () => {
 });
 
 Deno.test("each command of a runbook stands in a trial, unless it needs systemd or Kubernetes", () => {
-  const trials = ["runbooks_trial", "docker_trial", "debian/package_test"]
+  const trials = [
+    "runbooks_trial",
+    "docker_trial",
+    "debian/package_test",
+    "../suites/versioned_bucket_suite",
+  ]
     .map((name) => Deno.readTextFileSync(`${root}tests/deploy/${name}.ts`)).join("");
   const commands = [...files].filter(([path]) => path.includes("/runbooks/")).flatMap(([, text]) =>
     text.replaceAll(/\\\n */g, "").split("```").flatMap((part, index) =>

@@ -42,6 +42,14 @@ export async function passes(running: Promise<CliOutcome>): Promise<string> {
   return stdout;
 }
 
+/** The commands of docs/runbooks/restore.md. */
+const runbook = {
+  verify: 'ankylo backup verify --from s3://bucket/shop --archive-as-of "yesterday 14:05"',
+  list: 'ankylo backup list --from s3://bucket/shop --archive-as-of "yesterday 14:05"',
+  restore:
+    'ankylo restore --from s3://bucket/shop --archive-as-of "yesterday 14:05" --to latest --data-dir /var/lib/ankylo',
+};
+
 /** Damages an archive, restores it as of an earlier time, and lets the restored cluster archive to it again. */
 export async function checkRecovery(
   { writer, reader, owner, state }: VersionedArchive,
@@ -69,15 +77,28 @@ export async function checkRecovery(
 
     const before = await state();
     const source = ["--archive-as-of", asOf, ...keys];
-    for (const access of [reader, owner]) {
-      await passes(cli(["backup", "verify", "--from", access.url, ...source], access));
-    }
+    const fromRunbook = (
+      line: string,
+      access: BucketAccess,
+      ...more: string[]
+    ): Promise<CliOutcome> => {
+      const words: Record<string, string> = {
+        "s3://bucket/shop": access.url,
+        '"yesterday 14:05"': asOf,
+        "/var/lib/ankylo": dataDir,
+      };
+      const [, ...args] = line.match(/"[^"]*"|\S+/g) ?? [];
+      return cli([...args.map((word) => words[word] ?? word), ...keys, ...more], access);
+    };
+    for (const access of [reader, owner]) await passes(fromRunbook(runbook.verify, access));
     const earlier = (...args: string[]): Promise<CliOutcome> =>
       cli([...args, "--from", reader.url, ...source], reader);
-    const { backups } = JSON.parse(await passes(earlier("backup", "list", "--output", "json")));
+    const { backups } = JSON.parse(
+      await passes(fromRunbook(runbook.list, reader, "--output", "json")),
+    );
     match(await passes(earlier("backup", "info", backups[0].name)), /full/);
     match(await passes(earlier("backup", "--output", "table")), /ankylo restore .*--archive-as-of/);
-    const { exitCode, stderr } = await earlier(...restore, "--with-tokens");
+    const { exitCode, stderr } = await fromRunbook(runbook.restore, reader, "--with-tokens");
     equal(exitCode, 0, stderr);
     match(stderr, /overwriting of [1-9]\d* objects, and [1-9]\d* newer objects/);
     match(stderr, /API tokens (revoked, rotated|rotated, revoked): revoked or replaced since/);
