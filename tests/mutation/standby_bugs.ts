@@ -106,11 +106,12 @@ export const standbyBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
-    ...follower,
     name: "a promoted cluster begins below the versions that the old one has given",
     file: "server/backup/standby/shard_release.ts",
     find: "const last = Math.max(now, firstVersionAfter(newest, now) - 1 - waited);",
     replace: "const last = now;",
+    tests: ["tests/server/backup/standby/standby_test.ts"],
+    filter: "begins far above",
   },
   {
     name: "a node that has not heard of a promotion goes on showing the data of before",
