@@ -371,7 +371,6 @@ export const knownFailures: readonly KnownFailure[] = [
       ],
       "tests/server/cli/import/run_test.ts": [
         "an interrupted import drops its partial line and can resume",
-        "import --dry-run rejects the records that the import rejects",
         "import reads several files as one source, and resumes among them",
       ],
     },
