@@ -97,12 +97,14 @@ const manifestsRead = new WeakMap<ObjectStore, ManifestCache>();
  * Reads what an archive has.
  *
  * @param archive.past The timeline to show first; the newest by default.
+ * @param options.isOwn Set if a cluster writes that timeline. It is then shown first even if the archive lacks it.
  * @param options.damaged The objects that are known to be damaged; by default those that have a notice.
  * @throws {ArchiveError}
  */
 export async function readBackups(
   { store, target, url = target, past }: OpenedArchive & { readonly target: string },
-  { damaged, observer }: {
+  { damaged, observer, isOwn }: {
+    readonly isOwn?: boolean;
     readonly damaged?: readonly ObjectDamage[];
     readonly observer?: ArchiveObserver;
   } = {},
@@ -130,7 +132,9 @@ export async function readBackups(
       const usable = withoutExpired(points.get(timeline.folder) ?? [], name, inventory);
       return { ...timelineView(timeline, usable), kept };
     });
-  const shown = views.find((view) => view.past === past) ?? views.at(0) ?? emptyPast;
+  // Another timeline's window would be taken for the cluster's.
+  const substitute = isOwn && past ? { ...emptyPast, past } : views.at(0) ?? emptyPast;
+  const shown = views.find((view) => view.past === past) ?? substitute;
   return { target, ...shown, older: views.filter((view) => view !== shown), url };
 }
 

@@ -29,3 +29,12 @@ Deno.test("readBackups() names what can be restored, and what each backup lacks"
   ]);
   deepEqual(view.older, [], "a kept moment is no past");
 });
+
+Deno.test("readBackups() does not show another timeline in place of the cluster's own", async () => {
+  const archive = { store: await smallArchive(), target: "s3://backup" };
+  const other = await readBackups(archive);
+  const past = "20270101T000000-00000000";
+  const view = await readBackups({ ...archive, past }, { isOwn: true });
+  deepEqual([view.past, view.from, view.to, view.backups], [past, null, null, []]);
+  deepEqual([view.older[0].past, view.older[0].to], [other.past, other.to]);
+});
