@@ -101,7 +101,8 @@ async function parseInSlices(
   const survey = new BodySurvey({
     ...shape,
     valueSizeBytesMax,
-    reserve: (heapBytes) => exchange.resources.memory.needForBody(bytes.length, heapBytes),
+    reserve: (heapBytes, itemCount) =>
+      exchange.resources.memory.needForBody(bytes.length, { heapBytes, itemCount }),
   });
   // This turn may already have copied the body.
   await clock.yield();

@@ -20,8 +20,8 @@ export interface SurveyLimits {
   readonly valueSizeBytesMax: number;
   /** Set if the items of a list fail independently. The error then replaces an oversized item in the result. */
   readonly hasIndependentItems?: boolean;
-  /** Called with the growing estimate of the heap that the parsed body takes. It throws to refuse the body. */
-  reserve(heapBytes: number): void;
+  /** Called with the growing estimate of the parsed body's heap, and its items so far. It throws to refuse the body. */
+  reserve(heapBytes: number, itemCount: number): void;
 }
 
 /** The contents of a part of a body. */
@@ -81,6 +81,7 @@ export class BodySurvey {
   readonly #limits: SurveyLimits;
   readonly #partSizeBytesMax: number;
   #itemsHeapBytes = 0;
+  #allItemCount = 0;
   #listCount = 0;
   #listName = "";
   #itemCount = 0;
@@ -104,6 +105,7 @@ export class BodySurvey {
   /** Ends an item of the list. Returns true if it is skipped: no value within the size limit contains that much. */
   endItem(start: number, end: number): boolean {
     if (++this.#itemCount > this.#itemCountMax) throw this.#tooLong();
+    this.#allItemCount++;
     const { item } = this;
     const isSkipped = this.#isOversized(item);
     if (isSkipped) {
@@ -122,7 +124,7 @@ export class BodySurvey {
     if (this.#isOversized(this.outline)) throw tooComplex("too much outside its lists");
     const heapBytes = this.#itemsHeapBytes + this.outline.heapBytes;
     if (heapBytes > heapBytesMax) throw tooComplex("too many elements; split it");
-    this.#limits.reserve(heapBytes);
+    this.#limits.reserve(heapBytes, this.#allItemCount);
   }
 
   #isOversized({ valueCount, textBytes }: Tally): boolean {

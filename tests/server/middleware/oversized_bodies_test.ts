@@ -136,9 +136,11 @@ Deno.test("a large request that the process cannot hold is refused, and a small 
     const text = await response.text();
     return response.ok ? "served" : JSON.parse(text).detail;
   };
-  for (const request of [{ mutations }, { reads: keys }]) {
+  // Its body is small, but each operation takes kilobytes while it runs.
+  const deletes = Array.from({ length: 10_000 }, (_, at) => ({ op: "delete", key: `d${at}` }));
+  for (const request of [{ mutations }, { reads: keys }, { mutations: deletes }]) {
     match(
-      await outcomeAt(480 * mebibyte, request),
+      await outcomeAt(495 * mebibyte, request),
       /too near its memory limit for one of this size/,
     );
     equal(await outcomeAt(400 * mebibyte, request), "served");
