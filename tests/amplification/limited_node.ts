@@ -5,6 +5,7 @@
  */
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { buildProgram } from "../../deploy/npm/build.ts";
 import { rootToken } from "../conformance/caller.ts";
 import type { GeneratedRequest } from "../server/every_route/vocabulary.ts";
 import { freePorts } from "../support/free_ports.ts";
@@ -25,9 +26,17 @@ export interface Peaks {
 
 export interface LimitedNodeOptions {
   readonly workerCount: number;
+  /** Runs the TypeScript source instead of the bundle that the image and the package contain. */
+  readonly isFromSource?: boolean;
   /** Further flags of Deno, such as those of a profiler. */
   readonly denoFlags?: readonly string[];
 }
+
+/** As in `deploy/ankylo`. */
+const bundleFlags: readonly string[] = [
+  ...["--no-config", "--no-lock", "--unstable-net"],
+  ...["--unstable-no-legacy-abort", "--unstable-lazy-dynamic-imports"],
+];
 
 export class LimitedNode implements Subject, AsyncDisposable {
   /** Describes how the process has ended. Undefined while it runs. */
@@ -48,12 +57,14 @@ export class LimitedNode implements Subject, AsyncDisposable {
 
   /** Starts the process, also after a kill. */
   async start(): Promise<void> {
-    const { workerCount, denoFlags = [] } = this.#options;
+    const { workerCount, isFromSource, denoFlags = [] } = this.#options;
+    if (!isFromSource && this.#server === undefined) await buildProgram(this.#directory);
     this.#etcdAddress = `127.0.0.1:${freePorts(1)[0]}`;
     const probe = fileURLToPath(new URL("./pause_probe.ts", import.meta.url));
     const server = this.#server = await ServerProcess.start({
       dataDirectory: `${this.#directory}/data`,
-      denoFlags: ["-A", "--preload", probe, ...denoFlags],
+      entry: isFromSource ? undefined : `${this.#directory}/lib/main.mjs`,
+      denoFlags: ["-A", "--preload", probe, ...isFromSource ? [] : bundleFlags, ...denoFlags],
       wrapper: this.#cgroup.wrapper,
       lines: this.#lines,
       lineCountMax: Infinity,

@@ -22,6 +22,8 @@ export interface ServerProcessOptions
   readonly denoFlags?: readonly string[];
   /** Folder of another version of the project, whose server is started. */
   readonly sourceDirectory?: string;
+  /** The module to run instead of `server/main.ts`, such as that of a package. */
+  readonly entry?: string;
   /** Runs Deno in another way, such as in a container. */
   readonly spawn?: (args: readonly string[]) => RunningProcess;
 }
@@ -29,10 +31,10 @@ export interface ServerProcessOptions
 /** Starts a server, without waiting until it is ready. */
 export function launchServer(options: ServerProcessOptions): RunningProcess {
   const { dataDirectory, listen = "127.0.0.1:0", sourceDirectory = "." } = options;
-  const given = options.arguments ?? [];
+  const { arguments: given = [], entry = `${sourceDirectory}/server/main.ts` } = options;
   const defaults = [["--data-dir", dataDirectory], ["--listen", listen]];
   const args = [
-    ...["run", ...denoFlagsOf(options), `${sourceDirectory}/server/main.ts`, "serve"],
+    ...["run", ...denoFlagsOf(options), entry, "serve"],
     ...defaults.filter(([flag]) => !given.includes(flag)).flat(),
     ...given,
   ];
