@@ -111,7 +111,7 @@ export function garbageBound(
     // A collection frees its buffers some time after it starts.
     liveBytes = Math.min(liveBytes, external);
     liveHeapBytes = Math.min(liveHeapBytes, heapUsed);
-    const { collect, block, open } = memory.plan.resident;
+    const { collect, throttle, block, open } = memory.plan.resident;
     if (rss < Math.min(limits.residentBytesMin, collect)) {
       checkAtMs = nowMs + Math.min(idleCheckMsMax, (collect - rss) / growthBytesPerMs);
       return;
@@ -129,7 +129,9 @@ export function garbageBound(
       ({ external: liveBytes, heapUsed: liveHeapBytes } = heap.usage());
       return;
     }
-    if (Math.max(buffers, objects) < 1 || nowMs < restEndMs) return;
+    // Collecting earlier near the limit keeps the process below the size at which collections block.
+    const growth = rss < throttle ? Math.max(buffers, objects) : 2 * (buffers + objects);
+    if (growth < 1 || nowMs < restEndMs) return;
     heap.startCollection();
     liveBytes = external;
     liveHeapBytes = heapUsed;

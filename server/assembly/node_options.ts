@@ -17,12 +17,13 @@ export function nodeOptions(
 ): Parameters<typeof Node.open>[0]["options"] {
   const perThread = (name: NumberSettingName) =>
     Math.ceil((overrides[name] ?? config.number(name)) / config.number("dataThreads"));
-  const { parts, replicationBytes, resultBytes, forwardedBytes } = memoryPlan(
+  const { parts, replicationBytes, resultBytes, forwardedBytes, sampleBytes } = memoryPlan(
     memoryLimitOf(config),
   );
   return {
     resultSizeBytesMax: Math.max(resultBytes, config.number("valueSizeMax")),
     peerPoolSizeBytes: forwardedBytes / config.number("dataThreads"),
+    sampleMemoryBytes: sampleBytes,
     retentionMs: config.number("retention"),
     historySizeBytesMax: perThread("etcdHistoryMax"),
     keepsLocalSnapshot: config.text("etcdListen") !== undefined,

@@ -79,6 +79,8 @@ export interface MemoryPlan {
   readonly replicationBytes: number;
   /** Each of the four buffers that are kept for a peer. */
   readonly peerBufferBytes: number;
+  /** The planner's samples, by an estimate that is about three times their size. */
+  readonly sampleBytes: number;
   /** The rate at which etcd's watches may produce garbage. */
   readonly encodedBytesPerMs: number;
   /** The garbage that a thread may accumulate. */
@@ -139,6 +141,7 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
     uncountedBytes: clamp(total / 8_192, 64 * kibibyte, 512 * kibibyte),
     replicationBytes: clamp(part(128), mebibyte / 2, 16 * mebibyte),
     peerBufferBytes: Math.min(part(256), 4 * mebibyte),
+    sampleBytes: Math.min(total / 32, 64 * mebibyte),
     encodedBytesPerMs: total / 8_000,
     garbageBytes: total / 16,
     garbageCheckMs: clamp(total / (25 * mebibyte), 20, 100),

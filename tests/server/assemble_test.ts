@@ -271,12 +271,20 @@ function replaced<Whole extends object>(whole: Whole, parts: Partial<Whole>): Wh
 }
 
 Deno.test("nodeOptions() has the defaults of the rooms, which their benchmarks measure", () => {
-  const { tree, log, raft, watch, resultSizeBytesMax, peerPoolSizeBytes, ...node } =
-    nodeOptions(readConfig({ flags: { memoryLimit: "1GiB" } })) ?? {};
+  const {
+    tree,
+    log,
+    raft,
+    watch,
+    resultSizeBytesMax,
+    peerPoolSizeBytes,
+    sampleMemoryBytes,
+    ...node
+  } = nodeOptions(readConfig({ flags: { memoryLimit: "1GiB" } })) ?? {};
   // These follow the memory limit.
   const { inFlightSizeBytesMax, ...otherRaft } = raft ?? {};
-  const sizes = [resultSizeBytesMax, peerPoolSizeBytes, inFlightSizeBytesMax];
-  deepEqual(sizes.map((size) => Number(size) >> 20), [67, 22, 4]);
+  const sizes = [resultSizeBytesMax, peerPoolSizeBytes, inFlightSizeBytesMax, sampleMemoryBytes];
+  deepEqual(sizes.map((size) => Number(size) >> 20), [67, 22, 4, 32]);
   deepEqual(watch, { queuesSizeBytesMax: 2 ** 30 / 32 });
   for (
     const [given, defaults] of [

@@ -6,7 +6,7 @@
  *
  * Invariants:
  *
- *  1. All samples together take 48 MiB at most, and the one that is being drawn 16 MiB.
+ *  1. The kept samples take three quarters of `memoryBytes` at most, and the one that is being drawn the rest.
  *  2. While clients write, drawing again takes a hundredth of the thread.
  *  3. No timer runs while nothing is applied and no sample is due.
  *

@@ -70,6 +70,24 @@ Deno.test("garbageBound() collects well below a small memory limit", () => {
   deepEqual(collectedAt, 300e6);
 });
 
+Deno.test("garbageBound() collects after half the growth shortly before collections would block", () => {
+  for (const [rss, expected] of [[390, [40, 76]], [430, [40, 58, 76]]]) {
+    let external = 0;
+    const collectedAt = [];
+    const clock = new ManualClock();
+    const memory = { plan: memoryPlan(512 * 2 ** 20) };
+    const bound = garbageBound(clock, { residentBytesMin: 0, growthBytesMax: Infinity, memory }, {
+      usage: () => ({ rss: rss * 2 ** 20, heapUsed: 0, external: external * 2 ** 20 }),
+      startCollection: (isUrgent) => void collectedAt.push(isUrgent ? "blocking" : external),
+    });
+    for (external of [40, 58, 76]) {
+      clock.advance(5_000);
+      bound();
+    }
+    deepEqual(collectedAt, expected);
+  }
+});
+
 Deno.test("a small node blocks for a full collection only if the young generation frees too little", () => {
   for (const [survivingMebibytes, expectedCount] of [[2, 0], [18, 1]]) {
     let [external, fullCount] = [20 * 2 ** 20, 0];
