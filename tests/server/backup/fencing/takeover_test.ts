@@ -68,6 +68,26 @@ scenario("a promotion fences a restored primary", {}, async ({ sites, east, west
   await assertFencedOnReturn(sites, east);
 });
 
+scenario(
+  "a promotion excepts a copy that has archived nothing, and both report its return",
+  {},
+  async ({ sites, east, west }) => {
+    const first = await settledTimeline(sites, east);
+    stop(east);
+    const restored = await restore(sites, first);
+    restored.archiveFault = "failing";
+    await sites.until(async () => await write(restored) === "committed", 30_000);
+    stop(restored);
+    const plan = await planOf(west, { force: true });
+    deepEqual([plan.fencing.fenced, unfencedIn(plan)], [[first], []]);
+    match(plan.effects.join(), /a copy that has not written to this archive is unknown/);
+    await promote(west, { force: true });
+    restored.archiveFault = undefined;
+    await restored.restart(2_000);
+    await sites.until(() => reportsRival(west) && reportsRival(restored), 120_000);
+  },
+);
+
 scenario("a promotion names a restored primary that runs, and both report it", {}, async (pair) => {
   const { sites, east, west } = pair;
   const first = await settledTimeline(sites, east);
