@@ -6,6 +6,9 @@
  * The first two are _takeovers_. The clusters act only on what the archive shows. The checker knows what really
  * happened.
  *
+ * A restored cluster may be lost before its first upload. No takeover can address it then, so it reads the records of
+ * its whole lineage (`server/backup/fencing/lineage_records.ts`).
+ *
  * Omitted: the timing of checks and of expiry, which `fencing.ts` and `expiry.ts` cover.
  *
  * @module
@@ -23,6 +26,11 @@ export const mistakes = {
   /** A promotion leaves a record only for the timeline that it followed. */
   fences_followed_only: unfenced,
   recovery_unrecorded: unfenced,
+  /** A copy that the archive does not list reads only the records of its own timeline. */
+  unlisted_reads_own: unfenced,
+  /** It also reads those of its source, which a takeover may have spared. */
+  unlisted_reads_source: unfenced,
+  unlisted_counts_nothing: "a copy is fenced by a takeover that preceded it",
   fences_every_relative: stoppedByTrial,
   /** A cluster is spared, but not the earlier timelines that it checks. */
   spares_one_timeline: stoppedByTrial,
@@ -60,6 +68,8 @@ interface Timeline {
   readonly fencedBy?: number;
   readonly hasPolicy: boolean;
   readonly hasStopped?: true;
+  /** Set while the archive has no object of it. */
+  readonly isUnlisted?: true;
   /** The following are known to the checker only. The takeovers that have claimed to replace its cluster. */
   readonly replacedBy: readonly number[];
   /** The restored copies beside which its cluster has run. */
@@ -97,9 +107,14 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
       add(`${at} stops`, state.with(at, { ...one, status: "down", hasStopped: true }));
     }
     if (one.status === "down") add(`${at} starts`, started(state, at, mistake));
-    for (const cause of state.length < timelineCountMax ? causes : []) {
+    if (state.length === timelineCountMax || one.isUnlisted) continue;
+    for (const cause of causes) {
       add(`a ${cause} continues ${at}`, continued(state, { base: at, cause, mistake }));
     }
+    add(`a restore of ${at} is lost before its first upload`, [...state, {
+      ...{ ...blank, cause: "restore", link: at, status: "down", grewAfter: -1 },
+      ...{ hasPolicy: one.hasPolicy, hasStopped: true, isUnlisted: true },
+    }]);
   }
   return steps;
 }
@@ -112,7 +127,7 @@ function withArchiving(state: State): State {
       one.trials.includes(copy) ||
       (copy > at && state[copy].cause === "restore" && state[copy].status === "writing")
     );
-    return { ...one, trials, grewAfter: state.length - 1 };
+    return { ...one, trials, grewAfter: state.length - 1, isUnlisted: undefined };
   });
 }
 
@@ -124,9 +139,18 @@ function started(state: State, at: number, mistake: Mistake | undefined): State 
     state[timeline].records.filter((by) =>
       state[by].cause !== "recovery" || timeline === at || mistake === "recovery_unaddressed"
     )
-  ).find((by) => !state[at].outlived.includes(by));
+  ).concat(lineageRecords(state, at, mistake)).find((by) => !state[at].outlived.includes(by));
   const status = fencedBy === undefined ? "writing" : "fenced";
   return state.with(at, { ...state[at], status, fencedBy });
+}
+
+/** Returns the records of other timelines that an unlisted copy obeys: those that were added after its first start. */
+function lineageRecords(state: State, at: number, mistake: Mistake | undefined): number[] {
+  const { isUnlisted, link } = state[at];
+  if (!isUnlisted || mistake === "unlisted_reads_own") return [];
+  return state.filter((_, other) => other === link || mistake !== "unlisted_reads_source")
+    .flatMap(({ records }) => records)
+    .filter((by) => by > at || mistake === "unlisted_counts_nothing");
 }
 
 function continued(
@@ -152,6 +176,7 @@ function continued(
   if (!isTakeover && mistake !== "restore_fences") return state;
   const named = spared(before, { base, mistake });
   const isAddressed = (at: number): boolean => {
+    if (state[at].isUnlisted) return false;
     if (cause === "recovery") return mistake !== "recovery_unrecorded";
     const hasDirectRecord = chain(state, at, ["recovery"]).includes(base);
     return at === base || (!hasDirectRecord && mistake !== "fences_followed_only");
@@ -227,6 +252,7 @@ function fencingViolation(state: State, at: number): string | undefined {
   }
   const { cause } = state[fencedBy];
   if (cause === "restore") return mistakes.restore_fences;
+  if (state[at].isUnlisted && fencedBy < at) return mistakes.unlisted_counts_nothing;
   if (cause === "recovery" && fencedBy <= at) return mistakes.recovery_unaddressed;
   const isByTrial = chain(state, fencedBy, causes).some((one) => trials.includes(one));
   return isByTrial ? stoppedByTrial : undefined;
