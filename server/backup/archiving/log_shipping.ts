@@ -344,7 +344,8 @@ export class LogShipping {
     const records = await listTimelineRecords(store, { isLenient: true });
     const { origin, source, found } = findLink(claim.state, { state, records, replacedIds });
     if (found !== undefined) await claim.commit(found);
-    if (origin !== undefined) await this.#config.confirmUnfenced();
+    const isRestored = source !== undefined && state.standby === undefined;
+    if (origin !== undefined || isRestored) await this.#config.confirmUnfenced();
     const { past: name, began: { at: beganAt, reason, parent } } = claim.state;
     const record = { name, beganAt, clusterId, reason, origin, parent, source };
     await putTimelineRecord(store, { ...record, answersPromotions: true });

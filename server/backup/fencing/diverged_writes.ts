@@ -82,11 +82,15 @@ export class DivergedExport {
   }
 
   /** See {@linkcode readDiverged}. */
-  page({ target, timeline }: Failover, span: ChangeSpan): Promise<DivergedPage> {
+  page(
+    { target, timeline: addressed, isAdopted }: Failover,
+    span: ChangeSpan,
+  ): Promise<DivergedPage> {
     const { machine, disk, clock, dataDirectory, storeOf } = this.#node;
     const directory = `${dataDirectory}/archives/export`;
     const archive = archiveOf(machine.state.archives, target);
     const own = archive === undefined ? [] : timelinesOf(archive);
+    const timeline = isAdopted ? own.at(-1) ?? addressed : addressed;
     const sources = {
       ...{ ...this.#node, owner: "fencing export", store: storeOf(target), timeline },
       laterTimelines: own.slice(0, Math.max(0, own.indexOf(timeline))),

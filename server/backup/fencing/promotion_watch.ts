@@ -5,6 +5,9 @@
  * its decision on that. The evidence is this process's record of checks and outages (`watch_history.ts`), or for an
  * earlier promotion the segments in the archive.
  *
+ * A restored cluster that has not written to the archive also reads the records of its lineage
+ * (`restore/lineage_records.ts`).
+ *
  * @module
  */
 import { type Clock, errorText, withTimeLimit } from "../../../storage/env/mod.ts";
@@ -26,6 +29,7 @@ import {
 import { requireArchive } from "../archiving/mount_check.ts";
 import { abortableStore } from "../abortable_store.ts";
 import type { FencingContext } from "./fencing_record.ts";
+import { adoptRecord, firstStartOf, lineageOf, unlistedSince } from "../restore/lineage_records.ts";
 import { WatchHistory } from "./watch_history.ts";
 
 /** Dependencies of a {@linkcode PromotionWatch}. */
@@ -62,8 +66,12 @@ export class PromotionWatch {
   #history: WatchHistory;
   /** The timelines of the last check. */
   #watched: readonly string[] = [];
+  /** The timelines of other clusters that the last check has read. */
+  #related: readonly string[] = [];
   /** The version at which this process began to watch. */
   readonly #startedAt: number;
+  /** The same time on the wall clock. */
+  readonly #startedMicros: number;
   #running: Promise<void> | undefined;
   #finding: UndecidedPromotion | undefined;
   /** By timeline, the number of the last record that a check has passed over. */
@@ -80,6 +88,7 @@ export class PromotionWatch {
     this.#store = store;
     this.#node = node;
     this.#startedAt = node.replica.versionNow;
+    this.#startedMicros = node.clock.wallMicros();
     this.#history = new WatchHistory(node.clock.monotonicMs(), node.clock.wallMicros() / 1_000);
   }
 
@@ -91,12 +100,15 @@ export class PromotionWatch {
   /** The promotion that has been found, until the cluster has decided on it. */
   get finding(): UndecidedPromotion | undefined {
     if (this.#finding === undefined) return undefined;
-    const { timeline, number } = this.#finding.promotion;
+    const { timeline, number, isAdopted } = this.#finding.promotion;
     // A node that lags may have found the record of a timeline that the cluster has left since.
     const archive = this.#archive;
-    const isOwn = this.#ownsTimeline && archive !== undefined &&
-      timelinesOf(archive).includes(timeline);
-    if (!isOwn || number <= this.#decidedCount(timeline)) this.#finding = undefined;
+    const isOwn = isAdopted
+      ? this.#unlistedSince !== undefined
+      : archive !== undefined && timelinesOf(archive).includes(timeline);
+    if (!this.#ownsTimeline || !isOwn || number <= this.#decidedCount(timeline)) {
+      this.#finding = undefined;
+    }
     return this.#finding;
   }
 
@@ -104,7 +116,8 @@ export class PromotionWatch {
   get passed(): readonly Pick<FoundPromotion, "timeline" | "number">[] {
     return [...this.#passedNumbers].map(([timeline, number]) => ({ timeline, number }))
       .filter(({ timeline, number }) =>
-        this.#watched.includes(timeline) && number > this.#decidedCount(timeline)
+        [...this.#watched, ...this.#related].includes(timeline) &&
+        number > this.#decidedCount(timeline)
       );
   }
 
@@ -152,13 +165,29 @@ export class PromotionWatch {
   requireNoSuccessor(): void {
     // Credentials that cannot read the records must not stop archiving. The job `fencing` reports them.
     if (this.#failure?.code === "store_unavailable") throw this.#failure;
-    if (this.isFencePending || !this.#ownsTimeline) {
+    // The first upload ends the search in the lineage, which may have further records.
+    if (this.isFencePending || this.finding?.promotion.isAdopted || !this.#ownsTimeline) {
       throw new ArchiveError("store_unavailable", "The timeline may have a successor");
     }
   }
 
   get #archive(): ArchiveState | undefined {
     return archiveOf(this.#node.record.state.archives, this.target);
+  }
+
+  get #unlistedSince(): number | undefined {
+    const { machine: { state }, identity, mark } = this.#node;
+    // A recovered node replays the states of its former cluster.
+    const isCurrent = mark.version >= 20 && state.clusterId === identity.clusterId;
+    return isCurrent ? unlistedSince(state, this.target) : undefined;
+  }
+
+  /** True while this process has only just started the cluster for the first time. */
+  get #isFirstStart(): boolean {
+    const { machine, clock } = this.#node;
+    const atMicros = firstStartOf(machine.state) ?? -Infinity;
+    return atMicros >= this.#startedMicros &&
+      Math.abs(clock.wallMicros() - atMicros) < checkMsMax * 1_000;
   }
 
   get #ownsTimeline(): boolean {
@@ -171,7 +200,7 @@ export class PromotionWatch {
 
   async #check(): Promise<void> {
     const { clock, signal } = this.#node;
-    if (this.#archive === undefined) return;
+    if (this.#archive === undefined && this.#unlistedSince === undefined) return;
     this.#silentSinceMs = clock.monotonicMs();
     for (let attempt = 1; attempt <= attemptCount; attempt++) {
       if (attempt > 1) await pause(retryMs, { clock, signal });
@@ -229,11 +258,12 @@ export class PromotionWatch {
   /** Reads the next promotion record of each timeline. If there is none, the check counts as successful. */
   async #read(store: ObjectStore): Promise<void> {
     const { clock } = this.#node;
-    const archive = this.#archive;
-    if (archive === undefined || !this.#ownsTimeline || this.finding !== undefined) return;
-    const { target, knownPast } = archive;
+    const [archive, target, since] = [this.#archive, this.target, this.#unlistedSince];
+    if ((archive ?? since) === undefined || !this.#ownsTimeline || this.finding !== undefined) {
+      return;
+    }
     const elapsedMs = stopwatch(clock);
-    const timelines = timelinesOf(archive);
+    const timelines = archive === undefined ? [] : timelinesOf(archive);
     // Earlier checks prove nothing about a predecessor that the cluster has only just found in the archive.
     if (!this.#history.isEmpty && timelines.slice(1).some((one) => !this.#watched.includes(one))) {
       this.#history = new WatchHistory(clock.monotonicMs(), clock.wallMicros() / 1_000);
@@ -247,12 +277,37 @@ export class PromotionWatch {
         this.#passedNumbers.set(timeline, number);
       }
     }
+    const adopted = since === undefined ? undefined : await this.#readLineage(store, since);
+    if (adopted !== undefined) return await this.#investigate(adopted);
     // An unmounted directory has no records either.
-    await requireArchive(store, target, knownPast);
+    await requireArchive(store, target, archive?.knownPast);
     // A read that an outage has delayed does not count as a check, or the history would hide that outage.
     const isCurrent = elapsedMs() < checkMsMax || this.#isSlow;
     if (this.#node.wasSuspended()) this.noteOutage();
     if (isCurrent) this.#history.noteCheck(clock.monotonicMs(), clock.wallMicros() / 1_000);
+  }
+
+  /** Returns the earliest record in the lineage that needs a decision. Its takeover's other records then need none. */
+  async #readLineage(store: ObjectStore, since: number): Promise<FoundPromotion | undefined> {
+    const related = await lineageOf(store, this.#node.machine.state);
+    this.#related = related.map(({ name }) => name);
+    const found = await Promise.all(related.map(async (one): Promise<FoundPromotion[]> => {
+      const timeline = one.name;
+      const count = Math.max(this.#decidedCount(timeline), this.#passedNumbers.get(timeline) ?? 0);
+      for (let number = count + 1;; number++) {
+        const read = await getPromotion(store, { timeline, number });
+        if (read === undefined) return [];
+        const record = adoptRecord(read, { ...one, since });
+        if (!this.#isFirstStart && record.promotedAt > since && this.#concerns(record)) {
+          return [{ ...record, target: this.target, number, isAdopted: true }];
+        }
+        this.#passedNumbers.set(timeline, number);
+      }
+    }));
+    // A direct record shows best whether the successor descends from a copy.
+    return found.flat().sort((left, right) =>
+      left.promotedAt - right.promotedAt || Number(!right.isIndirect) - Number(!left.isIndirect)
+    ).at(0);
   }
 
   /** Tells whether a record needs a decision. A takeover may leave records for several timelines of one cluster. */
@@ -290,7 +345,8 @@ export class PromotionWatch {
     try {
       const isUnreadable = promotedAt === 0;
       const wasWatching = !isFirstCheck && above + errorMs * 1_000 >= this.#startedAt;
-      if (keptArchiving || isUnreadable || wasWatching) return;
+      // The segments of an adopted record's timeline are another cluster's.
+      if (keptArchiving || isUnreadable || wasWatching || promotion.isAdopted) return;
       // An earlier process may have gone on archiving. Uploads of the current process prove nothing.
       const listing = listSegments(abortableStore(this.#store, signal), `${timeline}/`, { above });
       const { segments = [] } = await withTimeLimit(listing, { clock, limitMs: checkMsMax }) ?? {};

@@ -242,7 +242,9 @@ export class Succession {
     const { state, role } = this.#config.record;
     const failover = state.fencing?.failover;
     const isCurrent = failover !== undefined && role.ownsTimeline &&
-      state.archives.flatMap(timelinesOf).includes(failover.timeline);
+      (failover.isAdopted
+        ? state.standby === undefined
+        : state.archives.flatMap(timelinesOf).includes(failover.timeline));
     return isCurrent ? failover : undefined;
   }
 

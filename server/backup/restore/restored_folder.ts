@@ -33,6 +33,7 @@ import {
   type RetentionRule,
   segmentsIn,
   StorageError,
+  timelineOf,
   treeOptions,
   versionName,
 } from "../../../storage/mod.ts";
@@ -70,6 +71,7 @@ import {
   writeIdentity,
   writeText,
 } from "../../../sharding/backup/mod.ts";
+import { countRecords } from "./lineage_records.ts";
 import type { ArchiveReadOptions, KeySelection } from "./archived_keys.ts";
 
 /** A restore into a folder. With a prefix, keys that are attached to leases are left out. */
@@ -213,13 +215,17 @@ async function createCluster(
   const groupIds = dataGroupIds({ role: "data", ...layout });
   // `sourceTimeline` parses this text.
   const reason = `from a restore to ${new Date(to / 1_000).toISOString()} of timeline ${folder}`;
+  const decidedCounts = await earlierTakeovers(request);
   await MetaMachine.begin(
     { disk, directory: groupDirectory(dataDirectory, metaGroupId), clock },
-    restoredMetaState(
-      reason,
-      { windowEnd: abandoned.before, atMicros: clock.wallMicros() },
-      request.configuration,
-    ),
+    {
+      ...restoredMetaState(
+        reason,
+        { windowEnd: abandoned.before, atMicros: clock.wallMicros() },
+        request.configuration,
+      ),
+      ...Object.keys(decidedCounts).length > 0 && { fencing: { decidedCounts } },
+    },
   );
   const nonce = random.bytes(clusterIdSizeBytes).toHex();
   const identity = loneIdentity(request.nodeName, {
@@ -231,6 +237,18 @@ async function createCluster(
   const lastSegment = await createRaftLog(request, [metaGroupId, ...groupIds], identity.nodeId);
   await disk.syncDirectory(dataDirectory);
   await writeIdentity(disk, dataDirectory, { ...identity, lastSegment });
+}
+
+/** Counts the promotion records that must not fence the new cluster. A restore does not depend on access to them. */
+async function earlierTakeovers(
+  { store, folder }: RestoreRequest,
+): Promise<Record<string, number>> {
+  try {
+    return await countRecords(store, timelineOf(folder));
+  } catch (error) {
+    if (error instanceof ArchiveError) return {};
+    throw error;
+  }
 }
 
 /** @throws {StorageError} `disk_full` */

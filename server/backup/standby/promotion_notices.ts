@@ -71,7 +71,9 @@ export function describeFencing({ fenced, unfenced }: FencingPlan, followed: str
       `it fences the clusters of the related timelines ${others.join(", ")}, if they are down now`,
     );
   }
-  const limit = "; a copy that has not written to this archive is unknown, and cannot be fenced";
+  const limit =
+    "; a cluster that has not written to this archive is unknown, and is fenced only if it is a " +
+    "restored copy that has already started and reads this archive later";
   if (effects.length > 0) effects[effects.length - 1] += limit;
   return { effects, warnings: unfenced.map(({ detail }) => detail) };
 }

@@ -122,11 +122,17 @@ function derived({ standby, switchover, archives, fencing }: RoleState): Cluster
     return described(role, { timeline, successor });
   }
   if (standby?.isEnding && standby.promotion?.isRehearsal) return described("rehearsal", {});
-  if (fencing?.failover?.outcome === "fenced") return described("fenced", fencing.failover);
+  // The order of the archives changes with every update.
+  const timeline = archives.map(({ past }) => past).sort().at(0);
+  if (fencing?.failover?.outcome === "fenced") {
+    return described("fenced", {
+      ...fencing.failover,
+      ...fencing.failover.isAdopted && { timeline },
+    });
+  }
   const role = roleOfPhase[switchover?.phase ?? "aborted"];
   if (switchover !== undefined && role !== "primary") return described(role, switchover);
-  // The order of the archives changes with every update.
-  return described(role, { timeline: archives.map(({ past }) => past).sort().at(0) });
+  return described(role, { timeline });
 }
 
 function described(

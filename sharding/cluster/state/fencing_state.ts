@@ -18,6 +18,11 @@ export interface FoundPromotion extends PromotionRecord {
   /** URL of the archive. */
   readonly target: string;
   readonly number: number;
+  /**
+   * Set if `timeline` is that of a related cluster, because this one was restored and had not written to the archive.
+   * Known since version 20.
+   */
+  readonly isAdopted?: true;
 }
 
 /** The last promotion that a primary has found. */
@@ -32,7 +37,7 @@ export interface Failover extends FoundPromotion {
 /** Plain data, stored and sent as JSON. */
 export interface FencingState {
   readonly failover?: Failover;
-  /** By timeline, the number of records that have a decision. */
+  /** By timeline, the number of records that have a decision, or that preceded the restore. */
   readonly decidedCounts?: Readonly<Record<string, number>>;
   /** IDs of other clusters that an operator runs as primaries on purpose. */
   readonly dismissedIds?: readonly string[];

@@ -179,11 +179,13 @@ function changeFencing(
 ): Transition {
   const { ownsTimeline } = roleOf(state);
   if (change.step === "decide") {
-    const { timeline } = change.promotion;
+    const { timeline, target, isAdopted } = change.promotion;
     // The record may be that of this cluster's own switchover.
-    const isOwn = state.archives.some(({ past, began }) =>
-      [past, began.origin, ...began.earlier ?? []].includes(timeline)
-    );
+    const isOwn = isAdopted
+      ? !state.archives.some((one) => one.target === target && one.knownPast !== undefined)
+      : state.archives.some(({ past, began }) =>
+        [past, began.origin, ...began.earlier ?? []].includes(timeline)
+      );
     if (!ownsTimeline || !isOwn) return { set: {} };
   }
   const nextFenceId = Math.max(Math.floor(atMicros), lastSwitchoverId(state) + 1);

@@ -7,7 +7,7 @@
  * happened.
  *
  * A restored cluster may be lost before its first upload. No takeover can address it then, so it reads the records of
- * its whole lineage (`server/backup/fencing/lineage_records.ts`).
+ * its whole lineage (`server/backup/restore/lineage_records.ts`).
  *
  * Omitted: the timing of checks and of expiry, which `fencing.ts` and `expiry.ts` cover.
  *

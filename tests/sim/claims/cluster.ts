@@ -28,8 +28,6 @@ export class Cluster {
   acceptedPoints: ReadonlySet<string> = new Set();
   /** Set once it has archived while another primary did. */
   hasRunBeside = false;
-  /** Set if it began with a restore. */
-  isRestored = false;
   /** The primary that a standby follows. */
   source: Cluster | undefined;
   /** The timelines that it has written, as of each outage. */

@@ -3,8 +3,7 @@
  *
  * A promotion says that it fences the old primary. Every cluster of the lineage that was out of service must then
  * refuse writes when it returns, unless the command has named it as an exception. A forced recovery promises the same
- * for the members that it leaves behind. A trial restore must never stop its source. A promotion excepts a copy that has
- * not written to the archive; both sides must then report the split brain.
+ * for the members that it leaves behind. A trial restore must never stop its source.
  *
  * @module
  */
@@ -106,28 +105,15 @@ export async function failOver(stage: Stage): Promise<void> {
   const warnings = text.split("\n").filter((line) => /^(warning|ankylo: refused):/.test(line)).join(
     "\n",
   );
-  const isExcepted = state === "down" && await isUnknownCopy(stage, old) &&
-    text.includes("a copy that has not written to this archive is unknown, and cannot be fenced");
   for (const cluster of stage.clusters.filter((one) => one !== standby)) {
     const isNamed = [...cluster.timelines].some((timeline) => warnings.includes(timeline));
     // The warning excuses only a cluster that really ran beside the others.
     if (isNamed && isForced && cluster.hasRunBeside) stage.note("checked: named as not fenced");
-    else if (cluster === old && isExcepted) {
-      await old.site.restart(0);
-      await endSplitBrain(stage, old);
-      stage.note("checked: return of an unknown copy");
-    } else if (isForced && /unknown which clusters are fenced/.test(warnings)) {
+    else if (isForced && /unknown which clusters are fenced/.test(warnings)) {
       stage.note("promotion without a promise");
       cluster.stop();
     } else await checkReturn(stage, cluster, `the promotion said\n${text}`);
   }
-}
-
-/** Tells whether a stopped cluster is a restored copy of which the archive has no object at all. */
-async function isUnknownCopy({ store }: Stage, cluster: Cluster): Promise<boolean> {
-  if (!cluster.isRestored) return false;
-  const objects = await store.list("");
-  return [...cluster.timelines].every((one) => !objects.some(({ name }) => name.includes(one)));
 }
 
 /** Promotes as an operator does in an emergency, with `--force` after a failure. Returns the output of all attempts. */
@@ -197,7 +183,6 @@ async function acceptsWrites({ clock, writers }: Stage, cluster: Cluster): Promi
 async function restoreCopy(stage: Stage, timeline: string): Promise<Cluster> {
   const source = stage.primary;
   const copy = stage.adopt(await restore(stage.sites, timeline, stage.siteOptions));
-  copy.isRestored = true;
   await inherit(copy, source, "newest");
   return copy;
 }

@@ -39,11 +39,11 @@ export async function canRecover(sites: Sites, image: DiskImage): Promise<boolea
   return report.lackingGroupIds.length + report.newGroupIds.length === 0;
 }
 
-/** Restores the end of a timeline. */
+/** Restores the end of a timeline. @param options.beforeStart Runs between the restore and the first start. */
 export async function restore(
   sites: Sites,
   past: string,
-  options: SiteOptions = {},
+  { beforeStart, ...options }: SiteOptions & { readonly beforeStart?: () => Promise<unknown> } = {},
 ): Promise<Site> {
   const store = await withSelectedLogs(sites.store);
   const { version: to } = await (await RecoveryTargets.read({ store, past })).latest();
@@ -51,6 +51,7 @@ export async function restore(
   const configuration = await readConfiguration({ ...target, nowMicros: sites.clock.wallMicros() });
   const [host, name] = [hostOf(sites, new DiskImage()), `restored${sites.all.length}`];
   await restoreFolder({ ...host, ...target, configuration, nodeName: name });
+  if (beforeStart !== undefined) await beforeStart();
   return await sites.open(name, {
     backupFlags: {},
     ...options,

@@ -46,6 +46,8 @@ export interface SiteOptions {
   readonly protocolVersion?: number;
   readonly isPinned?: boolean;
   readonly clockAheadMs?: number;
+  /** The fault with which it first starts. */
+  readonly archiveFault?: Site["archiveFault"];
   /** The delay between its nodes; a millisecond by default. */
   readonly peerDelayMs?: number;
   readonly options?: NodeConfig["options"];
@@ -188,6 +190,7 @@ export class Site {
     this.hub = new MemoryHub(sites.clock, { delayMs: options.peerDelayMs ?? 1 });
     this.#sites = sites;
     this.#options = options;
+    this.archiveFault = options.archiveFault;
   }
 
   /** Changes the flags for the next start of its nodes. */

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import type { PromotionPlan } from "../../../../server/backup/standby/standby_commands.ts";
 import { SwitchoverProcedure } from "../../../../server/backup/switchover_procedure.ts";
-import { ArchiveError } from "../../../../storage/mod.ts";
+import { ArchiveError, timelineNames } from "../../../../storage/mod.ts";
 import { recover, restore, settledTimeline, stop } from "../../../sim/switchover/offline_tools.ts";
 import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
 import { putText } from "../../../support/sharding/entry_building.ts";
@@ -68,25 +68,157 @@ scenario("a promotion fences a restored primary", {}, async ({ sites, east, west
   await assertFencedOnReturn(sites, east);
 });
 
+/** Restores a timeline, and starts the copy for the first time after some work. It is cut off from the archive. */
+async function restoreUnlisted(
+  sites: Sites,
+  timeline: string,
+  beforeStart?: () => Promise<unknown>,
+): Promise<Site> {
+  const restored = await restore(sites, timeline, { beforeStart, archiveFault: "failing" });
+  await sites.until(
+    async () => await write(restored, putText("lost", "1")) === "committed",
+    30_000,
+  );
+  await sites.clock.sleep(5_000);
+  return restored;
+}
+
+// Guarantee: BAK-11
+scenario("a promotion fences a copy that has archived nothing", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const first = await settledTimeline(sites, east);
+  stop(east);
+  const restored = await restoreUnlisted(sites, first);
+  stop(restored);
+  const plan = await planOf(west, { force: true });
+  deepEqual([plan.fencing.fenced, unfencedIn(plan)], [[first], []]);
+  match(plan.effects.join(), /is fenced only if it is a restored copy that has already started/);
+  await promote(west, { force: true });
+  const successor = await settledTimeline(sites, west);
+  restored.archiveFault = undefined;
+  await assertFencedOnReturn(sites, restored);
+  deepEqual(await timelineNames(sites.store), [first, successor]);
+  deepEqual(await exported(restored), ["lost=1"]);
+  await override(restored);
+  await settledTimeline(sites, restored);
+  await assertServesAfterRestart(sites, restored);
+  await sites.until(() => reportsRival(west) && reportsRival(restored), 120_000);
+});
+
+scenario("an unlisted copy serves while it is cut off, and is then fenced", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const first = await settledTimeline(sites, east);
+  stop(east);
+  const restored = await restoreUnlisted(sites, first);
+  await promote(west, { force: true });
+  await assertServesAfterRestart(sites, restored);
+  restored.archiveFault = undefined;
+  await sites.until(() => isFenced(restored), 10_000);
+});
+
 scenario(
-  "a promotion excepts a copy that has archived nothing, and both report its return",
+  "a takeover that does not address its source fences an unlisted copy",
   {},
-  async ({ sites, east, west }) => {
+  async (pair) => {
+    const { sites, east, west } = pair;
     const first = await settledTimeline(sites, east);
-    stop(east);
-    const restored = await restore(sites, first);
-    restored.archiveFault = "failing";
-    await sites.until(async () => await write(restored) === "committed", 30_000);
+    await pair.switchOver();
+    await settledTimeline(sites, west);
+    const restored = await restoreUnlisted(sites, first);
     stop(restored);
-    const plan = await planOf(west, { force: true });
-    deepEqual([plan.fencing.fenced, unfencedIn(plan)], [[first], []]);
-    match(plan.effects.join(), /a copy that has not written to this archive is unknown/);
-    await promote(west, { force: true });
+    await settledTimeline(sites, await recover(sites, west));
+    await sites.clock.sleep(5_000);
+    equal(
+      (await sites.store.list("promoted/")).filter(({ name }) => name.includes(first)).length,
+      1,
+    );
     restored.archiveFault = undefined;
-    await restored.restart(2_000);
-    await sites.until(() => reportsRival(west) && reportsRival(restored), 120_000);
+    await assertFencedOnReturn(sites, restored);
   },
 );
+
+scenario("an unlisted copy needs one override for each takeover", {}, async ({ sites, east }) => {
+  const first = await settledTimeline(sites, east);
+  const restored = await restoreUnlisted(sites, first);
+  stop(restored);
+  const survivor = await recover(sites, east);
+  await settledTimeline(sites, survivor);
+  await sites.clock.sleep(5_000);
+  await settledTimeline(sites, await recover(sites, survivor));
+  restored.archiveFault = undefined;
+  await assertFencedOnReturn(sites, restored);
+  await override(restored);
+  await assertFencedOnReturn(sites, restored);
+  await override(restored);
+  await assertServesAfterRestart(sites, restored);
+});
+
+const successorAhead = { west: { clockAheadMs: 600_000 } };
+
+for (const [title, options] of [["agree", {}], ["differ", successorAhead]] as const) {
+  scenario(
+    `a promotion before a restore fences nothing if clocks ${title}`,
+    options,
+    async (pair) => {
+      const { sites, east, west } = pair;
+      const first = await settledTimeline(sites, east);
+      stop(east);
+      await promote(west, { force: true });
+      const restored = await restoreUnlisted(sites, first);
+      restored.archiveFault = undefined;
+      await assertServesAfterRestart(sites, restored);
+    },
+  );
+}
+
+scenario(
+  "a promotion before a first start fences nothing if clocks differ",
+  successorAhead,
+  async (pair) => {
+    const { sites, east, west } = pair;
+    const first = await settledTimeline(sites, east);
+    stop(east);
+    const beforeStart = async (): Promise<void> => {
+      await promote(west, { force: true });
+      // The successor writes its records a second time, and would take the copy for an earlier one.
+      await sites.clock.sleep(5_000);
+    };
+    const restored = await restore(sites, first, { beforeStart });
+    await settledTimeline(sites, restored);
+    await assertServesAfterRestart(sites, restored);
+  },
+);
+
+scenario(
+  "a promotion before a first start without the archive fences nothing",
+  {},
+  async (pair) => {
+    const { sites, east, west } = pair;
+    const first = await settledTimeline(sites, east);
+    stop(east);
+    const restored = await restoreUnlisted(sites, first, async () => {
+      await promote(west, { force: true });
+      await sites.clock.sleep(5_000);
+    });
+    restored.archiveFault = undefined;
+    await assertServesAfterRestart(sites, restored);
+  },
+);
+
+scenario("a trial copy's takeover does not stop a running unlisted copy", {}, async (pair) => {
+  const { sites, east } = pair;
+  const first = await settledTimeline(sites, east);
+  stop(east);
+  const production = await restoreUnlisted(sites, first);
+  const trial = await restore(sites, first);
+  const standby = await openStandby(sites, trial);
+  stop(trial);
+  await promote(standby, { force: true });
+  production.archiveFault = undefined;
+  await sites.until(() => reportsRival(production), 60_000);
+  await settledTimeline(sites, production);
+  await assertServesAfterRestart(sites, production);
+});
 
 scenario("a promotion names a restored primary that runs, and both report it", {}, async (pair) => {
   const { sites, east, west } = pair;

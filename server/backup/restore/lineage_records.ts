@@ -1,0 +1,127 @@
+/**
+ * Finds the takeovers that concern a restored cluster while an archive has no record of its timeline. No takeover can
+ * address such a cluster, so it reads the promotion records of its whole lineage.
+ * `tests/models/fencing/succession.ts` has the model.
+ *
+ * A takeover that precedes the cluster's first start does not concern it. The restore counts the records that exist,
+ * and so does the first start. Clocks decide only on a record that neither has seen.
+ *
+ * @module
+ */
+import {
+  creationSecondOf,
+  getPromotion,
+  getTimelineRecord,
+  Lineage,
+  type ListedTimeline,
+  type ObjectStore,
+  type PromotionRecord,
+  timelineNames,
+} from "../../../storage/mod.ts";
+import {
+  archiveOf,
+  clusterIdsOf,
+  type MetaState,
+  sourceTimeline,
+  timelinesOf,
+} from "../../../sharding/backup/mod.ts";
+import { storedHandover } from "../policy/inheritance.ts";
+
+/** A timeline of the lineage of a restored cluster. */
+export interface RelatedTimeline {
+  readonly name: string;
+  readonly isSource: boolean;
+  /** True if it descends from a copy that the cluster does not descend from. */
+  readonly isBeyondCopy: boolean;
+}
+
+/** Each costs a request per check, and an entry in the cluster's `decidedCounts`. */
+const timelineCountMax = 32;
+
+/**
+ * Returns the time from which takeovers concern a restored cluster that has not written to an archive. Returns undefined
+ * for any other cluster.
+ */
+export function unlistedSince(state: MetaState, target: string): number | undefined {
+  const archive = archiveOf(state.archives, target);
+  const isRestored = state.standby === undefined && sourceTimeline(state) !== undefined;
+  if (!isRestored || archive?.knownPast !== undefined) return undefined;
+  if (state.archives.every(({ knownPast }) => knownPast === undefined)) return firstStartOf(state);
+  // A cluster that archives elsewhere may have got this archive long after its first start.
+  return archive && creationSecondOf(timelinesOf(archive).at(-1) ?? archive.past);
+}
+
+/** Returns the time at which a cluster first started, if that is still known. */
+export function firstStartOf({ events }: MetaState): number | undefined {
+  return events.find(({ kind }) => kind === "created")?.atMicros;
+}
+
+/** Returns the lineage of a restored cluster; nothing if the archive has a timeline of its own. @throws {ArchiveError} */
+export async function lineageOf(
+  store: ObjectStore,
+  state: MetaState,
+): Promise<readonly RelatedTimeline[]> {
+  // The source has another timeline in each of its archives.
+  const handedOver = storedHandover(state)?.archives.map(({ timeline }) => timeline) ?? [];
+  const sources = [sourceTimeline(state) ?? [], handedOver].flat();
+  const records = await readRecords(store, sources);
+  const ownIds = clusterIdsOf(state);
+  if (records.some(({ clusterId = "" }) => ownIds.includes(clusterId))) return [];
+  const source = sources.find((one) => records.some(({ name }) => name === one)) ?? sources[0];
+  return relatedTo(source, records);
+}
+
+/** Returns the number of promotion records of each timeline in a lineage that has any. @throws {ArchiveError} */
+export async function countRecords(
+  store: ObjectStore,
+  source: string,
+): Promise<Record<string, number>> {
+  const related = relatedTo(source, await readRecords(store, [source]));
+  const counts = await Promise.all(related.map(async ({ name: timeline }) => {
+    let count = 0;
+    while (await getPromotion(store, { timeline, number: count + 1 }) !== undefined) count++;
+    return [timeline, count] as const;
+  }));
+  return Object.fromEntries(counts.filter(([, count]) => count > 0));
+}
+
+/** Returns what the record of a related timeline means for a cluster that has been unlisted since a time. */
+export function adoptRecord(
+  record: PromotionRecord,
+  { isSource, isBeyondCopy, since }: RelatedTimeline & { readonly since: number },
+): PromotionRecord {
+  const { writerId: _, ...unaddressed } = record;
+  return {
+    ...unaddressed,
+    version: isSource ? Math.min(record.version, since) : 0,
+    ...isBeyondCopy && { isFromCopy: true },
+  };
+}
+
+/** Reads all timeline records, newest first. A listing may omit a new one, so `expected` are read by name. */
+async function readRecords(
+  store: ObjectStore,
+  expected: readonly string[],
+): Promise<ListedTimeline[]> {
+  const names = [...new Set([...expected, ...await timelineNames(store)])].sort().reverse();
+  const records = await Promise.all(names.map((name) => getTimelineRecord(store, name)));
+  return records.filter((record) => record !== undefined);
+}
+
+/** Returns a timeline, and then the newest ones that have a predecessor in common with it. */
+function relatedTo(source: string, records: readonly ListedTimeline[]): RelatedTimeline[] {
+  const lineage = new Lineage(records);
+  const first = records.find(({ name }) => name === source) ?? { name: source, beganAt: 0 };
+  const ours = lineage.chain(first);
+  const isOurs = ({ name }: ListedTimeline): boolean => ours.some((one) => one.name === name);
+  // Promotion records outlive their timeline, so a predecessor counts even without a record of its own.
+  return [...new Set([first, ...records, ...ours])]
+    .map((record) => lineage.chain(record))
+    .filter((theirs) => theirs.some(isOurs))
+    .slice(0, timelineCountMax)
+    .map((theirs) => ({
+      name: theirs[0].name,
+      isSource: theirs[0].name === source,
+      isBeyondCopy: theirs.some((one) => lineage.isCopy(one) && !isOurs(one)),
+    }));
+}
