@@ -16,6 +16,7 @@
 import type { Model, Step } from "../shards/explore.ts";
 
 const unfenced = "a replaced cluster accepts writes, and was not named";
+const fencedByEarlier = "a copy is fenced by a takeover that preceded it";
 const stoppedByTrial = "a trial stops the original beside which it ran";
 
 /** Deliberate faults, each with the violation that it must cause. */
@@ -30,7 +31,9 @@ export const mistakes = {
   unlisted_reads_own: unfenced,
   /** It also reads those of its source, which a takeover may have spared. */
   unlisted_reads_source: unfenced,
-  unlisted_counts_nothing: "a copy is fenced by a takeover that preceded it",
+  unlisted_counts_nothing: fencedByEarlier,
+  /** A successor whose clock is ahead repeats its records, and takes a later copy for an earlier one. */
+  obeys_repeated_record: fencedByEarlier,
   fences_every_relative: stoppedByTrial,
   /** A cluster is spared, but not the earlier timelines that it checks. */
   spares_one_timeline: stoppedByTrial,
@@ -139,7 +142,9 @@ function started(state: State, at: number, mistake: Mistake | undefined): State 
     state[timeline].records.filter((by) =>
       state[by].cause !== "recovery" || timeline === at || mistake === "recovery_unaddressed"
     )
-  ).concat(lineageRecords(state, at, mistake)).find((by) => !state[at].outlived.includes(by));
+  ).concat(lineageRecords(state, at, mistake), repeatedRecords(state, at, mistake)).find((by) =>
+    !state[at].outlived.includes(by)
+  );
   const status = fencedBy === undefined ? "writing" : "fenced";
   return state.with(at, { ...state[at], status, fencedBy });
 }
@@ -151,6 +156,15 @@ function lineageRecords(state: State, at: number, mistake: Mistake | undefined):
   return state.filter((_, other) => other === link || mistake !== "unlisted_reads_source")
     .flatMap(({ records }) => records)
     .filter((by) => by > at || mistake === "unlisted_counts_nothing");
+}
+
+/** Returns the earlier takeovers that may address a copy late. It passes over those of which it has counted a record. */
+function repeatedRecords(state: State, at: number, mistake: Mistake | undefined): number[] {
+  if (state[at].cause !== "restore") return [];
+  const counted = mistake === "obeys_repeated_record"
+    ? []
+    : state.slice(0, at).flatMap(({ records }) => records);
+  return state.flatMap(({ records }) => records).filter((by) => by < at && !counted.includes(by));
 }
 
 function continued(
@@ -252,7 +266,7 @@ function fencingViolation(state: State, at: number): string | undefined {
   }
   const { cause } = state[fencedBy];
   if (cause === "restore") return mistakes.restore_fences;
-  if (state[at].isUnlisted && fencedBy < at) return mistakes.unlisted_counts_nothing;
+  if (state[at].cause === "restore" && fencedBy < at) return fencedByEarlier;
   if (cause === "recovery" && fencedBy <= at) return mistakes.recovery_unaddressed;
   const isByTrial = chain(state, fencedBy, causes).some((one) => trials.includes(one));
   return isByTrial ? stoppedByTrial : undefined;
