@@ -29,14 +29,20 @@ import {
 import { requireArchive } from "../archiving/mount_check.ts";
 import { abortableStore } from "../abortable_store.ts";
 import type { FencingContext } from "./fencing_record.ts";
-import { adoptRecord, firstStartOf, lineageOf, unlistedSince } from "../restore/lineage_records.ts";
+import {
+  adoptRecord,
+  firstStartOf,
+  isCounted,
+  lineageOf,
+  unlistedSince,
+} from "../restore/lineage_records.ts";
 import { WatchHistory } from "./watch_history.ts";
 
 /** Dependencies of a {@linkcode PromotionWatch}. */
 export interface WatchingNode extends FencingContext {
   /** Tells whether the process has just resumed after a suspension. */
   wasSuspended(): boolean;
-  /** Called when a promotion is ready for a decision. */
+  /** Called when a promotion is ready for a decision, or a record has been passed over. */
   onFinding(): void;
 }
 
@@ -53,6 +59,8 @@ export interface UndecidedPromotion {
 export const checkMsMax = 3_000;
 /** The most reads that one attempt starts while none responds. */
 const readCountMax = 20;
+/** A read that began with the first start counts as part of it for this long, because the archive may be slow. */
+const firstReadMsMax = 15_000;
 const attemptCount = 3;
 const retryMs = 150;
 /** Uploads rely on a check for this long. */
@@ -262,7 +270,7 @@ export class PromotionWatch {
     if ((archive ?? since) === undefined || !this.#ownsTimeline || this.finding !== undefined) {
       return;
     }
-    const elapsedMs = stopwatch(clock);
+    const [elapsedMs, isFirstStart] = [stopwatch(clock), this.#isFirstStart];
     const timelines = archive === undefined ? [] : timelinesOf(archive);
     // Earlier checks prove nothing about a predecessor that the cluster has only just found in the archive.
     if (!this.#history.isEmpty && timelines.slice(1).some((one) => !this.#watched.includes(one))) {
@@ -273,11 +281,16 @@ export class PromotionWatch {
       for (let number = this.#decidedCount(timeline) + 1;; number++) {
         const record = await getPromotion(store, { timeline, number });
         if (record === undefined) break;
-        if (this.#concerns(record)) return await this.#investigate({ ...record, target, number });
-        this.#passedNumbers.set(timeline, number);
+        const isOpen = this.#concerns(record) &&
+          !(record.isIndirect && await this.#isCounted(store, record));
+        if (isOpen) return await this.#investigate({ ...record, target, number });
+        this.#pass(timeline, number);
       }
     }
-    const adopted = since === undefined ? undefined : await this.#readLineage(store, since);
+    const isFirstRead = (): boolean => isFirstStart && elapsedMs() < firstReadMsMax;
+    const adopted = since === undefined
+      ? undefined
+      : await this.#readLineage(store, { since, isFirstRead });
     if (adopted !== undefined) return await this.#investigate(adopted);
     // An unmounted directory has no records either.
     await requireArchive(store, target, archive?.knownPast);
@@ -288,7 +301,10 @@ export class PromotionWatch {
   }
 
   /** Returns the earliest record in the lineage that needs a decision. Its takeover's other records then need none. */
-  async #readLineage(store: ObjectStore, since: number): Promise<FoundPromotion | undefined> {
+  async #readLineage(
+    store: ObjectStore,
+    { since, isFirstRead }: { readonly since: number; readonly isFirstRead: () => boolean },
+  ): Promise<FoundPromotion | undefined> {
     const related = await lineageOf(store, this.#node.machine.state);
     this.#related = related.map(({ name }) => name);
     const found = await Promise.all(related.map(async (one): Promise<FoundPromotion[]> => {
@@ -298,16 +314,31 @@ export class PromotionWatch {
         const read = await getPromotion(store, { timeline, number });
         if (read === undefined) return [];
         const record = adoptRecord(read, { ...one, since });
-        if (!this.#isFirstStart && record.promotedAt > since && this.#concerns(record)) {
-          return [{ ...record, target: this.target, number, isAdopted: true }];
-        }
-        this.#passedNumbers.set(timeline, number);
+        const isOpen = !isFirstRead() && record.promotedAt > since && this.#concerns(record) &&
+          !await this.#isCounted(store, read);
+        if (isOpen) return [{ ...record, target: this.target, number, isAdopted: true }];
+        this.#pass(timeline, number);
       }
     }));
     // A direct record shows best whether the successor descends from a copy.
     return found.flat().sort((left, right) =>
       left.promotedAt - right.promotedAt || Number(!right.isIndirect) - Number(!left.isIndirect)
     ).at(0);
+  }
+
+  /** Passes over a record, and has that committed at once: a later process may judge it differently. */
+  #pass(timeline: string, number: number): void {
+    if (number <= (this.#passedNumbers.get(timeline) ?? 0)) return;
+    this.#passedNumbers.set(timeline, number);
+    this.#node.onFinding();
+  }
+
+  /** See {@linkcode isCounted}. */
+  async #isCounted(store: ObjectStore, record: PromotionRecord): Promise<boolean> {
+    const { machine: { state }, mark } = this.#node;
+    const counts = new Map(Object.entries(state.fencing?.decidedCounts ?? {}));
+    for (const { timeline, number } of this.passed) counts.set(timeline, number);
+    return mark.version >= 20 && await isCounted(store, record, { state, counts });
   }
 
   /** Tells whether a record needs a decision. A takeover may leave records for several timelines of one cluster. */

@@ -6,7 +6,13 @@
  * @module
  */
 import { withTimeLimit } from "../../../storage/env/mod.ts";
-import { jsonKind, pause, timelinesOf, untilStopped } from "../../../sharding/backup/mod.ts";
+import {
+  jsonKind,
+  pause,
+  sourceTimeline,
+  timelinesOf,
+  untilStopped,
+} from "../../../sharding/backup/mod.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import type { ArchiveWatches } from "./archive_watches.ts";
 import { checkMsMax, type PromotionWatch } from "./promotion_watch.ts";
@@ -76,9 +82,20 @@ export class StartupCheck {
 
   async #run(): Promise<void> {
     await this.#refresh();
+    await withTimeLimit(this.#awaitCreation(), { clock: this.#config.clock, limitMs: checkMsMax });
     await Promise.all([this.#check(this.#config.watches.current()), this.#awaitPeers()]);
     await this.#config.afterCheck?.();
     this.#isDone = true;
+  }
+
+  /** Waits until a restored cluster has its ID. Before that, a check would not count the records of its lineage. */
+  async #awaitCreation(): Promise<void> {
+    const { machine, clock, signal } = this.#config;
+    const isNew = (): boolean =>
+      machine.state.clusterId === "" && sourceTimeline(machine.state) !== undefined;
+    while (isNew() && !signal.aborted) {
+      await pause(pollMs, { clock, signal });
+    }
   }
 
   async #check(watches: readonly PromotionWatch[]): Promise<void> {

@@ -85,6 +85,35 @@ export async function countRecords(
   return Object.fromEntries(counts.filter(([, count]) => count > 0));
 }
 
+/**
+ * Tells whether a restored cluster has already counted another record of a takeover. A successor repeats its records,
+ * and if its clock is ahead, it then addresses copies that are later than its takeover.
+ *
+ * @param known.counts By timeline, the number of records that need no decision.
+ * @throws {ArchiveError}
+ */
+export async function isCounted(
+  store: ObjectStore,
+  { successorId, promotedAt, writerId }: PromotionRecord,
+  { state, counts }: { readonly state: MetaState; readonly counts: ReadonlyMap<string, number> },
+): Promise<boolean> {
+  if (promotedAt === 0 || state.standby !== undefined || sourceTimeline(state) === undefined) {
+    return false;
+  }
+  // A recovered cluster passes over the records for its former IDs, although their takeover may concern it.
+  const [own, ownIds] = [state.archives.flatMap(timelinesOf), clusterIdsOf(state)];
+  const records = await Promise.all(
+    [...counts].filter(([timeline]) => !own.includes(timeline)).flatMap(([timeline, length]) =>
+      Array.from({ length }, (_, index) => getPromotion(store, { timeline, number: index + 1 }))
+    ),
+  );
+  // A recovery has an ID of its own, and its records may differ in their time.
+  return records.some((one) =>
+    one?.successorId === successorId && !ownIds.some((id) => id === one.writerId) &&
+    (one.promotedAt === promotedAt || (writerId !== undefined && one.writerId !== undefined))
+  );
+}
+
 /** Returns what the record of a related timeline means for a cluster that has been unlisted since a time. */
 export function adoptRecord(
   record: PromotionRecord,

@@ -3,10 +3,12 @@
  *
  * @module
  */
+import { ok } from "node:assert/strict";
 import { readConfiguration } from "../../../server/backup/restore/archived_configuration.ts";
 import { RecoveryTargets } from "../../../server/backup/restore/recovery_target.ts";
 import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
 import { recoverQuorum } from "../../../sharding/cluster/bootstrap/recover_quorum.ts";
+import { readIdentity, writeIdentity } from "../../../sharding/cluster/directory/identity.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { withSelectedLogs } from "../../../storage/mod.ts";
 import { DiskImage } from "../disk/disk_image.ts";
@@ -51,6 +53,15 @@ export async function restore(
   const configuration = await readConfiguration({ ...target, nowMicros: sites.clock.wallMicros() });
   const [host, name] = [hostOf(sites, new DiskImage()), `restored${sites.all.length}`];
   await restoreFolder({ ...host, ...target, configuration, nodeName: name });
+  if (options.protocolVersion !== undefined) {
+    // An earlier release records its own protocol.
+    const identity = await readIdentity(host.disk, dataDirectory);
+    ok(identity !== undefined);
+    await writeIdentity(host.disk, dataDirectory, {
+      ...identity,
+      protocol: options.protocolVersion,
+    });
+  }
   if (beforeStart !== undefined) await beforeStart();
   return await sites.open(name, {
     backupFlags: {},

@@ -48,6 +48,8 @@ export interface SiteOptions {
   readonly clockAheadMs?: number;
   /** The fault with which it first starts. */
   readonly archiveFault?: Site["archiveFault"];
+  /** The hook with which it first starts. */
+  readonly beforeArchiveCall?: Site["beforeArchiveCall"];
   /** The delay between its nodes; a millisecond by default. */
   readonly peerDelayMs?: number;
   readonly options?: NodeConfig["options"];
@@ -191,6 +193,7 @@ export class Site {
     this.#sites = sites;
     this.#options = options;
     this.archiveFault = options.archiveFault;
+    this.beforeArchiveCall = options.beforeArchiveCall;
   }
 
   /** Changes the flags for the next start of its nodes. */

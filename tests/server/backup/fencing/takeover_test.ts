@@ -178,11 +178,7 @@ scenario(
     const { sites, east, west } = pair;
     const first = await settledTimeline(sites, east);
     stop(east);
-    const beforeStart = async (): Promise<void> => {
-      await promote(west, { force: true });
-      // The successor writes its records a second time, and would take the copy for an earlier one.
-      await sites.clock.sleep(5_000);
-    };
+    const beforeStart = (): Promise<unknown> => promote(west, { force: true });
     const restored = await restore(sites, first, { beforeStart });
     await settledTimeline(sites, restored);
     await assertServesAfterRestart(sites, restored);
