@@ -71,9 +71,9 @@ Deno.test("garbageBound() collects well below a small memory limit", () => {
 });
 
 Deno.test("garbageBound() collects after half the growth shortly before collections would block", () => {
-  for (const [rss, expected] of [[390, [40, 76]], [430, [40, 58, 76]]]) {
+  for (const [rss, expected] of [[390, [40, 76]], [430, [40, 58, 76]]] as const) {
     let external = 0;
-    const collectedAt = [];
+    const collectedAt: unknown[] = [];
     const clock = new ManualClock();
     const memory = { plan: memoryPlan(512 * 2 ** 20) };
     const bound = garbageBound(clock, { residentBytesMin: 0, growthBytesMax: Infinity, memory }, {
