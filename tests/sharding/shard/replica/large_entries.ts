@@ -64,7 +64,9 @@ export const largeEntries = commands.map((some, at) => ({
 
 /** Opens an empty follower. */
 export async function openFollower(isShared: boolean) {
-  const engine = await openEngine({ disk: memoryDisk(), options: treeOptions() });
+  // A background merge would drop dead versions at any time, and so change the digest.
+  const options = treeOptions({ isAutovacuumOn: false, level0FileCountCompact: 10 });
+  const engine = await openEngine({ disk: memoryDisk(), options });
   const versions = Object.assign(new VersionClock(new SystemClock()), { isShared });
   const replica = new Replica({ engine, versions, retentionMs: 0 });
   return { engine, replica, [Symbol.asyncDispose]: () => engine.close() };
