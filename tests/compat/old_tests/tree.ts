@@ -36,6 +36,7 @@ export function buildTree(
   }
   const paths = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((path) => /\.[jt]s$/.test(path)).sort();
+  addPackages(folder, release, paths);
   writeBridges(folder, paths);
   const testPaths = paths.filter((path) => /^tests\/(client|server\/cli)\/.*_test\.ts$/.test(path));
   return { folder, testPaths };
@@ -55,6 +56,24 @@ function copyWorkingTree(folder: string): void {
     Deno.mkdirSync(dirname(target), { recursive: true });
     copyFileSync(root + path, target);
   }
+}
+
+/** Makes the tests of a release import the versions of packages that they were written for, and locks those. */
+function addPackages(folder: string, { revision }: Release, paths: readonly string[]): void {
+  const map = git("show", `${revision}:${project.importMap}`);
+  const { imports } = JSON.parse(new TextDecoder().decode(map));
+  const specifiers = new Set<string>();
+  for (const path of paths.filter((path) => path.startsWith("tests/"))) {
+    const text = Deno.readTextFileSync(`${folder}/${path}`).replaceAll(
+      /(?<=^(?:import|export|\}).* from ")[^"]+/gm,
+      (name) => imports[name] ?? name,
+    );
+    Deno.writeTextFileSync(`${folder}/${path}`, text);
+    if (!/^tests\/(client|server\/cli|support)\//.test(path)) continue;
+    for (const [one] of text.matchAll(/(?<=from ")npm:@?[^@"]+@[^/"]+/g)) specifiers.add(one);
+  }
+  const flags = ["--quiet", "--lock=deno.lock", "--frozen=false"];
+  execFileSync(Deno.execPath(), ["cache", ...flags, ...specifiers], { cwd: folder });
 }
 
 function writeBridges(folder: string, paths: readonly string[]): void {
