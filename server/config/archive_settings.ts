@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { Cron } from "npm:croner@11.0.0";
+import { Cron } from "npm:croner@11.2.3";
 import type { ArchiveSettings, BackupPolicy } from "../node/mod.ts";
 import { keepHint, parseKeepMs } from "../wire/durations.ts";
 import { policyParameters, splitUrls } from "./archive_url.ts";

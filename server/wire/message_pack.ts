@@ -7,7 +7,7 @@
  * @module
  */
 import { isUtf8 } from "node:buffer";
-import { type Options, Packr, Unpackr } from "npm:msgpackr@2.1.3/index-no-eval";
+import { type Options, Packr, Unpackr } from "npm:msgpackr@2.1.6/index-no-eval";
 import { jsonDepthMax } from "../node/mod.ts";
 import { mapInSteps, type Steps } from "../../storage/env/mod.ts";
 import type { SkippedItem } from "./body_survey.ts";

@@ -14,7 +14,7 @@
  *
  * @module
  */
-import { Packr } from "npm:msgpackr@2.1.3/index-no-eval";
+import { Packr } from "npm:msgpackr@2.1.6/index-no-eval";
 import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { type Clock, type Reservation, type Timer } from "../../storage/env/mod.ts";
 import type { LinkedSite } from "../shard/conflicts/site.ts";

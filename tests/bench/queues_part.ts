@@ -112,7 +112,7 @@ async function ankylo(
 
 async function bullMq({ directory, stack }: Place): Promise<System> {
   const { Redis } = await import("npm:ioredis@6.2.0");
-  const { Queue, Worker } = await import("npm:bullmq@6.7.0" as string);
+  const { Queue, Worker } = await import("npm:bullmq@6.9.14" as string);
   const peer = await startPeer("redis", `${directory}/queue_redis`);
   stack.defer(() => peer.kill());
   const connection = new Redis(peer.port, "127.0.0.1", { maxRetriesPerRequest: null });

@@ -101,7 +101,7 @@ Deno.test("without a namespace, clear() also deletes the keys of earlier release
 });
 
 Deno.test("deleteMany() gives Keyv 5 one result, and Keyv 6 one for each key", async () => {
-  const { default: Keyv6 } = await importPackage("keyv@6.2.0");
+  const { default: Keyv6 } = await importPackage("keyv@6.3.0");
   for (const [Class, expected] of [[Keyv, false], [Keyv6, [true, false]]]) {
     await using db = connect("http://test", { fetch: memory() });
     const keyv = new Class({ store: keyvStore(db), namespace: "a" });

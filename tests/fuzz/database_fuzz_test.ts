@@ -294,7 +294,7 @@ Deno.test(
   withShare({ few: 6, sweep: 25 }, async (share) => {
     const steps = fc.array(step, { maxLength: 250, size: "max" });
     const property = (seed: number) =>
-      fc.asyncProperty(tableOptions, steps, async (table, list) => {
+      fc.property(tableOptions, steps, async (table, list) => {
         const pair = new Pair(table, seed % 2 === 1);
         for (const one of list) await pair.take(one);
         await pair.close();

@@ -5,8 +5,8 @@
  *  - `ankylo/host-calls`: in deterministic code only adapters call the host.
  *  - `ankylo/file-name`: snake_case, and a name that says something.
  *  - `ankylo/throw-error`: what is thrown is an error.
- *  - `ankylo/floating-promise`: an asynchronous function of the same file is awaited, returned or
- *    handed on.
+ *  - `ankylo/floating-promise`: an asynchronous function of the same file, or `fc.assert`, is awaited,
+ *    returned or handed on.
  *  - `ankylo/console`: `no-console` is not bypassed through `globalThis`, except in listed files.
  *  - `ankylo/file-url-path`: the `pathname` of a file URL is percent-encoded, and so is no file path.
  *
@@ -151,7 +151,8 @@ const throwError: Deno.lint.Rule = {
 
 const floatingPromise: Deno.lint.Rule = {
   create(context) {
-    const asynchronous = new Set<string>();
+    // A property test whose promise is dropped ends before it has checked anything.
+    const asynchronous = new Set(["fc.assert"]);
     const bareCalls: { name: string; node: Deno.lint.Node }[] = [];
     return {
       FunctionDeclaration(node) {
@@ -228,9 +229,8 @@ const fileUrlPath: Deno.lint.Rule = {
 /** A bare `name()` or `this.name()`; any other callee belongs to an object we cannot know. */
 function calleeName(callee: Deno.lint.Node): string | undefined {
   if (callee.type === "Identifier") return callee.name;
-  if (callee.type !== "MemberExpression" || callee.object.type !== "ThisExpression") {
-    return undefined;
-  }
+  if (callee.type !== "MemberExpression") return undefined;
+  if (callee.object.type !== "ThisExpression") return memberName(callee);
   const name = keyName(callee.property);
   return name === undefined ? undefined : `this.${name}`;
 }

@@ -185,6 +185,12 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
     want: ["ankylo/floating-promise"],
   },
   {
+    name: "a lost promise of a property test",
+    path: "tests/server/app_test.ts",
+    source: "fc.assert(property);",
+    want: ["ankylo/floating-promise"],
+  },
+  {
     name: "a lost promise of a private method",
     path: "server/app.ts",
     source: "export class A {\n  async #b(): Promise<void> {}\n  c(): void { this.#b(); }\n}",

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import type { Browser, Page } from "npm:playwright-core@1.64.1";
+import type { Browser, Page } from "npm:playwright-core@1.66.1";
 
 const names = ["chromium", "chromium-browser", "google-chrome"];
 const folders = (Deno.env.get("PATH") ?? "").split(":");
@@ -19,7 +19,7 @@ const flags = ["--disable-background-networking", "--disable-component-update", 
 export const hasChromium = executablePath !== undefined;
 
 export async function launchChromium(): Promise<Browser> {
-  const { chromium } = await import("npm:playwright-core@1.64.1");
+  const { chromium } = await import("npm:playwright-core@1.66.1");
   return await chromium.launch({ executablePath, args: flags });
 }
 
@@ -30,7 +30,7 @@ export async function launchChromium(): Promise<Browser> {
  */
 export async function inspect(page: Page, name: string): Promise<void> {
   if (!await page.evaluate("'axe' in window")) {
-    const axe = await import("npm:axe-core@4.14.1/axe.min.js", { with: { type: "text" } });
+    const axe = await import("npm:axe-core@4.14.2/axe.min.js", { with: { type: "text" } });
     await page.evaluate(axe.default);
   }
   const folder = Deno.env.get("ANKYLO_SCREENSHOTS");

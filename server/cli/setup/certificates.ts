@@ -13,7 +13,7 @@ import {
   randomBytes,
 } from "node:crypto";
 import { isIP } from "node:net";
-import type * as X509 from "npm:@peculiar/x509@3.1.0";
+import type * as X509 from "npm:@peculiar/x509@3.2.0";
 import { ignoring } from "../../../storage/env/mod.ts";
 import { canonicalHost } from "./addresses.ts";
 
@@ -119,7 +119,7 @@ export async function certifiedHosts(certificate: string): Promise<string[]> {
 async function loadLibrary(): Promise<typeof X509> {
   // The library requires this polyfill while it loads.
   await import("npm:reflect-metadata@0.2.2" as string);
-  return await import("npm:@peculiar/x509@3.1.0" as string);
+  return await import("npm:@peculiar/x509@3.2.0" as string);
 }
 
 function publicKeyOf(key: string): Uint8Array<ArrayBuffer> {

@@ -73,7 +73,7 @@ Deno.test("a transaction lists and counts its own writes as the server does afte
     const order = fc.array(fc.tuple(fc.constantFrom("", "-"), field), { maxLength: 2 });
     const where = fc.array(condition, { maxLength: 1 });
     const range = { prefix: "k/" };
-    const run = fc.asyncProperty(
+    const run = fc.property(
       writes,
       where,
       order,
@@ -121,7 +121,7 @@ Deno.test("memory() applies checks and mutations as the server does", () =>
       ),
     );
     const start = fc.option(fc.oneof(object, object, json), { nil: undefined });
-    const run = fc.asyncProperty(start, step, async (value, [method, ...rest]) => {
+    const run = fc.property(start, step, async (value, [method, ...rest]) => {
       const [expected, actual] = await Promise.all([real, fake].map(async (db) => {
         await (value === undefined ? db.delete("k/1") : db.set("k/1", value, { ttl: "1h" }));
         const atomic = db.atomic();

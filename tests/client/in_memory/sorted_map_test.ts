@@ -3,13 +3,13 @@ import * as fc from "../../support/fast_check.ts";
 import { inOrder } from "../../../client/core/wire.ts";
 import { SortedMap } from "../../../client/in_memory/sorted_map.ts";
 
-Deno.test("SortedMap equals a sorted Map after any changes, and so do its earlier versions", () => {
+Deno.test("SortedMap equals a sorted Map after any changes, and so do its earlier versions", async () => {
   const key = fc.string({ unit: fc.constantFrom("a", "b", "\0", "\uffff", "😀"), maxLength: 3 });
   const changes = fc.array(fc.tuple(key, fc.option(fc.nat(), { freq: 3 })), {
     size: "large",
     maxLength: 200,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(changes, (changes) => {
       let map = new SortedMap<number>();
       const model = new Map<string, number>();

@@ -56,8 +56,8 @@ for (
     { name: "decodeTransferId", decode: decodeTransferId },
   ]
 ) {
-  Deno.test(`${name}() takes any bytes, or says that they are malformed`, () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
+  Deno.test(`${name}() takes any bytes, or says that they are malformed`, async () => {
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
       try {
         decode(bytes);
       } catch (error) {

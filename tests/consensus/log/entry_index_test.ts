@@ -19,13 +19,13 @@ function add(places: EntryIndex, index: number, location: EntryLocation): void {
   );
 }
 
-Deno.test("EntryIndex behaves like a map under adding, overwriting and dropping", () => {
+Deno.test("EntryIndex behaves like a map under adding, overwriting and dropping", async () => {
   const step = fc.oneof(
     { weight: 6, arbitrary: fc.constant({ kind: "next" as const, back: 0 }) },
     { weight: 1, arbitrary: fc.record({ kind: fc.constant("back" as const), back: fc.nat(20) }) },
     { weight: 2, arbitrary: fc.record({ kind: fc.constant("drop" as const), back: fc.nat(20) }) },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 50, maxLength: 3_000 }), (steps) => {
       const index = new EntryIndex();
       let model = new Map<number, EntryLocation>();

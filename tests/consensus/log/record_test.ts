@@ -78,8 +78,8 @@ function read(body: Uint8Array): LogRecord[] {
   });
 }
 
-Deno.test("readRecords() returns the written records in order", () => {
-  fc.assert(fc.property(fc.array(record, { maxLength: 8 }), (records) => {
+Deno.test("readRecords() returns the written records in order", async () => {
+  await fc.assert(fc.property(fc.array(record, { maxLength: 8 }), (records) => {
     deepEqual(read(write(records)), records.map((each) => ({ ...each })));
   }));
 });
@@ -102,8 +102,8 @@ Deno.test("readRecords() reads an entry of format 1: a command without a previou
   deepEqual(entry, placedEntry({ groupId: 7, term: 2, index: 5, start: 5, end: 7 }));
 });
 
-Deno.test("readRecords() throws only MalformedBytesError on random bytes", () => {
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
+Deno.test("readRecords() throws only MalformedBytesError on random bytes", async () => {
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
     try {
       for (const record of readRecords(bytes)) void record;
     } catch (error) {

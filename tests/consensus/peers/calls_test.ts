@@ -104,9 +104,9 @@ Deno.test("encodeCallError() gives other errors a code of their own", () => {
   equal(decodeCallError(encodeCallError(new TypeError("Odd"))).code, "internal_error");
 });
 
-Deno.test("decodeCallError() of any bytes throws MalformedBytesError, if it throws", () => {
+Deno.test("decodeCallError() of any bytes throws MalformedBytesError, if it throws", async () => {
   const good = encodeCallError(new PeerCallError("a", "b", { c: 1 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(good.length - 1), fc.nat(255), fc.nat(good.length), (at, byte, length) => {
       const bytes = good.slice(0, length);
       if (at < length) bytes[at] = byte;

@@ -60,7 +60,7 @@ Deno.test("PeerConnection.next() hands frames over whole, however they come in p
     cuts: fc.array(fc.integer({ min: 1, max: 100_000 }), { minLength: 1, maxLength: 6 }),
   });
   await fc.assert(
-    fc.asyncProperty(arbitrary, async ({ sizes, cuts }) => {
+    fc.property(arbitrary, async ({ sizes, cuts }) => {
       const bodies = sizes.map((size, place) => new Uint8Array(size).fill(place + 1));
       const bytes = await framesOf(bodies);
       const pieces: Uint8Array[] = [];
@@ -85,7 +85,7 @@ Deno.test("PeerConnection.next() of 20,000 mutated streams ends without worse th
   const bytes = await framesOf([Uint8Array.of(1, 2, 3), new Uint8Array(20), new Uint8Array(0)]);
   const mutation = fc.tuple(fc.nat(bytes.length - 1), fc.nat(255), fc.nat(bytes.length));
   await fc.assert(
-    fc.asyncProperty(mutation, async ([at, byte, length]) => {
+    fc.property(mutation, async ([at, byte, length]) => {
       const mutated = bytes.slice(0, length);
       if (at < length) mutated[at] = byte;
       const reader = new PeerConnection(new FakeStream([mutated]), options);

@@ -79,8 +79,8 @@ Deno.test("FrameGatherer sends at once what has grown large, and does not keep i
   equal(sent[1].frame.length, 6);
 });
 
-Deno.test("readFrame() of any bytes ends, with MalformedBytesError or without", () => {
-  fc.assert(
+Deno.test("readFrame() of any bytes ends, with MalformedBytesError or without", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (frame) => {
       try {
         readFrame(frame, ({ body }) => ok(body.length < frame.length));

@@ -48,9 +48,9 @@ Deno.test("A refusal in the place of an answer is thrown with its text", () => {
   }
 });
 
-Deno.test("The handshake's readers throw MalformedBytesError or a refusal, if they throw", () => {
+Deno.test("The handshake's readers throw MalformedBytesError or a refusal, if they throw", async () => {
   const goods = [encodeHello(hello), encodeChallenge(challenge), encodeWelcome(proof)];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(), fc.nat(255), fc.nat(), (at, byte, cut) => {
       for (const good of goods) {
         const bytes = good.slice(0, good.length - cut % 8);

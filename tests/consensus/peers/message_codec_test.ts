@@ -89,8 +89,8 @@ function encoded(message: Message): Uint8Array {
 }
 
 for (const [kind, arbitrary] of Object.entries(messages)) {
-  Deno.test(`readMessage() reads every ${kind} as it was written`, () => {
-    fc.assert(fc.property(arbitrary, (message) => {
+  Deno.test(`readMessage() reads every ${kind} as it was written`, async () => {
+    await fc.assert(fc.property(arbitrary, (message) => {
       deepEqual(decodeMessage(encoded(message)), { ...message });
     }));
   });
@@ -103,13 +103,13 @@ Deno.test("a vote carries its handover note, if it has one", () => {
   deepEqual(decodeMessage(encoded(vote)), vote);
 });
 
-Deno.test("readMessage() of any other bytes throws, and nothing worse", () => {
+Deno.test("readMessage() of any other bytes throws, and nothing worse", async () => {
   let refusedCount = 0;
-  fc.assert(
-    fc.property(anyMessage, fc.infiniteStream(fc.nat()), (message, chances) => {
+  await fc.assert(
+    fc.property(anyMessage, fc.iterator(fc.nat(), { minLength: Infinity }), (message, chances) => {
       const bytes = encoded(message);
       for (let round = 0; round < 10; round++) {
-        const mutated = mutate(bytes, () => chances.next().value);
+        const mutated = mutate(bytes, () => chances.next().value as number);
         try {
           decodeMessage(mutated);
         } catch (error) {
@@ -123,8 +123,8 @@ Deno.test("readMessage() of any other bytes throws, and nothing worse", () => {
   ok(refusedCount > 1_000, `${refusedCount}`);
 });
 
-Deno.test("readMessage() refuses every message that was cut short", () => {
-  fc.assert(
+Deno.test("readMessage() refuses every message that was cut short", async () => {
+  await fc.assert(
     fc.property(anyMessage, (message) => {
       const bytes = encoded(message);
       for (let length = 0; length < bytes.length; length++) {

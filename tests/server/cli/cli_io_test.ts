@@ -36,7 +36,7 @@ function pieces(bytes: Uint8Array, length: number): ReadableStream<Uint8Array> {
 
 Deno.test("readLines() cuts at line breaks, however the bytes come", async () => {
   const lines = fc.array(fc.string({ unit: "grapheme" }).map((text) => text.replaceAll("\n", "")));
-  await fc.assert(fc.asyncProperty(lines, fc.integer({ min: 1, max: 9 }), async (texts, length) => {
+  await fc.assert(fc.property(lines, fc.integer({ min: 1, max: 9 }), async (texts, length) => {
     const bytes = new TextEncoder().encode(texts.map((text) => `${text}\n`).join(""));
     const found = await Array.fromAsync(readLines(pieces(bytes, length)));
     // The decoder takes a byte order mark at the very start for none of ours.

@@ -21,10 +21,10 @@ const amount = fc.integer({ min: 0, max: 52 }).chain((bits) =>
   fc.integer({ min: 0, max: 2 ** bits })
 );
 
-Deno.test("printed durations and sizes are read back, to the precision that was printed", () => {
+Deno.test("printed durations and sizes are read back, to the precision that was printed", async () => {
   const isNear = (read: number | undefined, value: number, share: number) =>
     Math.abs((read ?? NaN) - value) <= value * share;
-  fc.assert(fc.property(amount, (value) => {
+  await fc.assert(fc.property(amount, (value) => {
     equal(parseDurationMs(durationText(value)), value);
     equal(parseInClient(durationText(value)), value);
     equal(ageText(parseDurationMs(ageText(value)) ?? NaN), ageText(value));
@@ -34,12 +34,12 @@ Deno.test("printed durations and sizes are read back, to the precision that was 
   }));
 });
 
-Deno.test("a TTL has its whole range in every unit, in the API, the CLI and the client", () => {
+Deno.test("a TTL has its whole range in every unit, in the API, the CLI and the client", async () => {
   const units = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5, w: 6048e5 };
   for (const [unit, unitMs] of Object.entries(units)) {
     const max = Math.floor(ttlMsMax / unitMs);
     equal(ttl.parse(`${max + 1}${unit}`), undefined);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max }), (count) => {
         equal(ttl.parse(count + unit), count * unitMs * 1_000);
         equal(ttl.parse(options.duration(count + unit)), count * unitMs * 1_000);
@@ -52,8 +52,8 @@ Deno.test("a TTL has its whole range in every unit, in the API, the CLI and the 
   }
 });
 
-Deno.test("printed times are read back by the API, --at and --to", () => {
-  fc.assert(fc.property(fc.integer({ min: 1e15, max: 4e15 }), (version) => {
+Deno.test("printed times are read back by the API, --at and --to", async () => {
+  await fc.assert(fc.property(fc.integer({ min: 1e15, max: 4e15 }), (version) => {
     const zoned = [timeText(version), versionstampText(version), localTimeText(version)];
     for (const text of zoned) equal(moment.parse(text), version);
     for (const text of [...zoned, momentText(timeText(version))]) {
@@ -65,19 +65,19 @@ Deno.test("printed times are read back by the API, --at and --to", () => {
   }));
 });
 
-Deno.test("printed addresses and archive URLs are read back", () => {
-  fc.assert(fc.property(fc.oneof(fc.ipV4(), fc.ipV6()), fc.nat(65_535), (host, port) => {
+Deno.test("printed addresses and archive URLs are read back", async () => {
+  await fc.assert(fc.property(fc.oneof(fc.ipV4(), fc.ipV6()), fc.nat(65_535), (host, port) => {
     deepEqual(parseHostPort(formatHostPort({ host, port })), { host, port });
   }));
   const access = { environment: () => undefined };
-  fc.assert(fc.property(fc.string({ unit: fc.constantFrom(..."a2ö %?#,+:") }), (name) => {
+  await fc.assert(fc.property(fc.string({ unit: fc.constantFrom(..."a2ö %?#,+:") }), (name) => {
     const { target, url } = openStore(`/backup${name}`, access);
     equal(target, `file:///backup${name}`);
     equal(openStore(url, access).target, target);
   }));
 });
 
-Deno.test("printed settings are read back", () => {
+Deno.test("printed settings are read back", async () => {
   const values = fc.tuple(
     ...configFields.map(({ name, bounds, default: byDefault }) =>
       bounds === undefined || name === "logSegmentSize"
@@ -85,7 +85,7 @@ Deno.test("printed settings are read back", () => {
         : fc.integer({ min: bounds[0], max: bounds[1] })
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(values, (given) => {
       const flags = Object.fromEntries(
         configFields.map((field, at) => [field.name, formatValue(field, given[at]) || undefined]),
@@ -96,13 +96,13 @@ Deno.test("printed settings are read back", () => {
   );
 });
 
-Deno.test("the client and the server agree on durations of any terms, in any order", () => {
+Deno.test("the client and the server agree on durations of any terms, in any order", async () => {
   const count = fc.oneof(
     fc.integer({ min: 0, max: 99_999 }).map((one) => String(one / 100)),
     fc.constantFrom("0", "007", ".5", "0.0001", "1.", "1.2.3", "-1", "1e3", "", "9".repeat(17)),
   );
   const term = fc.tuple(count, fc.constantFrom("w", "d", "h", "m", "s", "ms"));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(term, { maxLength: 4 }), (terms) => {
       const text = terms.flat().join("");
       equal(parseInClient(text), parseDurationMs(text) ?? NaN, text);

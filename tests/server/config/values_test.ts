@@ -34,9 +34,9 @@ for (const { text, want } of sizes) {
   Deno.test(`parseSize() reads ${JSON.stringify(text)}`, () => equal(parseSize(text), want));
 }
 
-Deno.test("formatSize() writes what is read back", () => {
+Deno.test("formatSize() writes what is read back", async () => {
   const number = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
-  fc.assert(fc.property(number, (value) => {
+  await fc.assert(fc.property(number, (value) => {
     equal(parseSize(formatSize(value)), value);
   }));
 });

@@ -6,7 +6,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import type { Page } from "npm:playwright-core@1.64.1";
+import type { Page } from "npm:playwright-core@1.66.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
 import { hasChromium, launchChromium } from "../../support/chromium.ts";
 import { isLongRun } from "../../support/share.ts";
@@ -122,7 +122,7 @@ async function bringBack({ page, put, get }: Visit): Promise<void> {
 }
 
 async function visitPlaces({ page }: Visit): Promise<void> {
-  const { default: axe } = await import("npm:axe-core@4.14.1/axe.min.js", {
+  const { default: axe } = await import("npm:axe-core@4.14.2/axe.min.js", {
     with: { type: "text" },
   });
   const barriers: string[] = [];

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { Page } from "npm:playwright-core@1.64.1";
+import type { Page } from "npm:playwright-core@1.66.1";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";

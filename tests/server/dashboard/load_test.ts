@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import type { Locator, Page } from "npm:playwright-core@1.64.1";
+import type { Locator, Page } from "npm:playwright-core@1.66.1";
 import { Caller, rootToken } from "../../conformance/caller.ts";
 import { Nodes } from "../../conformance/nodes.ts";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";

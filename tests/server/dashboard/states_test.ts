@@ -4,7 +4,7 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import type { Page } from "npm:playwright-core@1.64.1";
+import type { Page } from "npm:playwright-core@1.66.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { isSweep } from "../../support/share.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { Page } from "npm:playwright-core@1.64.1";
+import type { Page } from "npm:playwright-core@1.66.1";
 import { connect } from "../../../client/mod.ts";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { untilPasses } from "../../support/installed_programs.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Hono } from "npm:hono@4.13.19";
+import type { Hono } from "npm:hono@5.0.9";
 import { type AppConfig, appConfig } from "../../../server/http/context.ts";
 import { PassedRequests } from "../../../server/forwarding/passed_requests.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";

@@ -51,7 +51,7 @@ function echo(stream: HttpStream): void {
   copy();
 }
 
-function fuzz<Values>(property: fc.IAsyncProperty<Values>) {
+function fuzz<Values>(property: fc.Property<Values>) {
   return withShare(1, async (share) => {
     for (const batch of share.of(numbersTo(100))) {
       await fc.assert(property, { numRuns: 200, seed: 1_000 * testSeed + batch });
@@ -61,7 +61,7 @@ function fuzz<Values>(property: fc.IAsyncProperty<Values>) {
 
 Deno.test(
   "Http2Connection echoes random bodies within random windows",
-  fuzz(fc.asyncProperty(
+  fuzz(fc.property(
     fc.array(validFrame, { maxLength: 16, size: "max" }),
     async (frames) => {
       const peer = new Peer({ onStream: echo });
@@ -97,7 +97,7 @@ Deno.test(
 
 Deno.test(
   "Http2Connection answers corrupt input with valid frames, and frees all memory",
-  fuzz(fc.asyncProperty(
+  fuzz(fc.property(
     fc.array(
       fc.record({
         frame: anyFrame,

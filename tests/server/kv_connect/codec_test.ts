@@ -51,9 +51,9 @@ Deno.test("readWrite() reads checks, mutations with their bounds, and times of a
   equal(expiryOf("80 80 80 80 10"), 2 ** 32);
 });
 
-Deno.test("Messages of any bytes are read or refused", () => {
+Deno.test("Messages of any bytes are read or refused", async () => {
   const readers = [readRanges, readWrite, readWatchedKeys];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(...readers), fc.uint8Array({ maxLength: 60 }), (read, bytes) => {
       try {
         read(bytes);

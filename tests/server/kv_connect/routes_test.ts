@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { deserialize, Serializer } from "node:v8";
-import { makeRemoteService } from "npm:@deno/kv@0.14.0";
+import { makeRemoteService } from "npm:@deno/kv@0.14.2";
 import { commitsOf } from "../../../client/mod.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
 import { combinations, isSweep, withShare } from "../../support/share.ts";

@@ -8,7 +8,7 @@ import { importPackage } from "../../client/package_run.ts";
 
 // hey-api needs it as a peer dependency.
 await importPackage("typescript@5.9.3");
-const { generate } = await importPackage("orval@8.48.0");
+const { generate } = await importPackage("orval@8.53.0");
 const { createClient } = await importPackage("@hey-api/openapi-ts@0.99.0");
 
 // These are the settings that docs/reference/generated-clients.md gives.

@@ -282,7 +282,7 @@ Deno.test(
     const steps = fc.array(step, { minLength: 40, maxLength: 120, size: "max" });
     for (const seed of share.of(numbersTo(1_000))) {
       await fc.assert(
-        fc.asyncProperty(steps, async (steps) => {
+        fc.property(steps, async (steps) => {
           const options = { queueEventCountMax: 3, pieceEventCountMax: 2 };
           using front = connect({ queueSizeBytesMax: 400, queuesSizeBytesMax: 1_000 }, options);
           const { fixture } = front;

@@ -53,8 +53,8 @@ for (const [form, { encode, parse }] of Object.entries(forms)) {
   });
 }
 
-Deno.test("surveyMessagePack() passes over any value, and refuses a truncated one", () => {
-  fc.assert(fc.property(fc.json(), (text) => {
+Deno.test("surveyMessagePack() passes over any value, and refuses a truncated one", async () => {
+  await fc.assert(fc.property(fc.json(), (text) => {
     const item = packMessage([JSON.parse(text), new Uint8Array(300), "x".repeat(40), 2 ** 40]);
     const bytes = Uint8Array.of(0x81, 0xa1, 0x61, 0x92, ...item, ...item);
     const survey = surveyOf();

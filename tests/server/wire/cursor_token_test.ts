@@ -28,14 +28,14 @@ const cursor = fc.record({
   ],
 });
 
-Deno.test("decodeCursor() undoes encodeCursor()", () => {
-  fc.assert(fc.property(cursor, (token) => {
+Deno.test("decodeCursor() undoes encodeCursor()", async () => {
+  await fc.assert(fc.property(cursor, (token) => {
     deepEqual(decodeCursor(encodeCursor(token)), token);
   }));
 });
 
-Deno.test("decodeCursor() refuses a token with any one character changed or missing", () => {
-  fc.assert(fc.property(cursor, fc.nat(), (token, seed) => {
+Deno.test("decodeCursor() refuses a token with any one character changed or missing", async () => {
+  await fc.assert(fc.property(cursor, fc.nat(), (token, seed) => {
     const text = encodeCursor(token);
     const index = seed % text.length;
     const changed = text.slice(0, index) + (text[index] === "A" ? "g" : "A") +
@@ -46,9 +46,9 @@ Deno.test("decodeCursor() refuses a token with any one character changed or miss
   }));
 });
 
-Deno.test("decodeCursor() refuses in a restored cluster what a list of another one has returned", () => {
+Deno.test("decodeCursor() refuses in a restored cluster what a list of another one has returned", async () => {
   const restoredAt = 1_766_000_000_000_000;
-  fc.assert(fc.property(cursor, (token) => {
+  await fc.assert(fc.property(cursor, (token) => {
     deepEqual(decodeCursor(encodeCursor(token, restoredAt), restoredAt), token);
     throws(() => decodeCursor(encodeCursor(token), restoredAt), { code: "version_abandoned" });
     throws(() => decodeCursor(encodeCursor(token, restoredAt)), { code: "invalid_request" });

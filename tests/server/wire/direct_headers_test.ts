@@ -2,11 +2,11 @@ import { deepEqual, equal } from "node:assert/strict";
 import { DirectHeaders, type HeaderList } from "../../../server/wire/direct_headers.ts";
 import * as fc from "../../support/fast_check.ts";
 
-Deno.test("DirectHeaders behaves like Headers, and leaves shared fields unchanged", () => {
+Deno.test("DirectHeaders behaves like Headers, and leaves shared fields unchanged", async () => {
   const names = ["a", "b", "ab"];
   const field = fc.tuple(fc.constantFrom(...names), fc.constantFrom("", "1", "2"));
   const change = fc.tuple(fc.constantFrom("append", "set", "delete"), field);
-  fc.assert(fc.property(fc.array(field), fc.array(change), (given: HeaderList, changes) => {
+  await fc.assert(fc.property(fc.array(field), fc.array(change), (given: HeaderList, changes) => {
     const copy = structuredClone(given);
     const [ours, standard] = [new DirectHeaders([...given]), new Headers(given)];
     for (const [method, [name, value]] of changes) {

@@ -14,20 +14,22 @@ import * as fc from "../../support/fast_check.ts";
 const bytes = fc.uint8Array({ maxLength: 20 });
 const types = fc.constantFrom("application/json", "text/plain", "image/png", 'a/b;c="d"');
 
-Deno.test("entryJson() is the JSON of entryObject() for any bytes, on one line", () => {
+Deno.test("entryJson() is the JSON of entryObject() for any bytes, on one line", async () => {
   const expiry = fc.constantFrom(undefined, 1_790_000_000_000_001);
-  fc.assert(fc.property(bytes, bytes, types, expiry, (keyBytes, value, contentType, expiresAt) => {
-    const key = String.fromCharCode(...keyBytes);
-    const stored = { bytes: value, contentType, version: 77, expiresAt };
-    const text = entryJson(key, stored);
-    equal(text.includes("\n"), false);
-    const { keyBase64, valueBase64, ...rest } = JSON.parse(text);
-    const object = entryObject(key, stored);
-    const shown = { ...rest };
-    if (keyBase64 !== undefined) shown.key = Uint8Array.fromBase64(keyBase64);
-    if (valueBase64 !== undefined) shown.value = Uint8Array.fromBase64(valueBase64);
-    deepEqual(shown, object);
-  }));
+  await fc.assert(
+    fc.property(bytes, bytes, types, expiry, (keyBytes, value, contentType, expiresAt) => {
+      const key = String.fromCharCode(...keyBytes);
+      const stored = { bytes: value, contentType, version: 77, expiresAt };
+      const text = entryJson(key, stored);
+      equal(text.includes("\n"), false);
+      const { keyBase64, valueBase64, ...rest } = JSON.parse(text);
+      const object = entryObject(key, stored);
+      const shown = { ...rest };
+      if (keyBase64 !== undefined) shown.key = Uint8Array.fromBase64(keyBase64);
+      if (valueBase64 !== undefined) shown.value = Uint8Array.fromBase64(valueBase64);
+      deepEqual(shown, object);
+    }),
+  );
 });
 
 Deno.test("entryJson() leaves the value out of keys only", () => {

@@ -31,8 +31,8 @@ Deno.test("parseExactJson() otherwise agrees with JSON.parse()", () => {
   }
 });
 
-Deno.test("parseExactJson() keeps numbers of every length, and leaves them alone in strings", () => {
-  fc.assert(fc.property(fc.integer({ min: 1, max: 999_999_999 }), (seed) => {
+Deno.test("parseExactJson() keeps numbers of every length, and leaves them alone in strings", async () => {
+  await fc.assert(fc.property(fc.integer({ min: 1, max: 999_999_999 }), (seed) => {
     const digits = `${seed}`.repeat(20);
     const numbers = Array.from({ length: 20 }, (_, at) => digits.slice(0, at + 1)).flatMap((
       one,
@@ -61,12 +61,12 @@ Deno.test("parseExactJsonInSteps() yields among long numbers, but not for prices
   }
 });
 
-Deno.test("parseExactJson() reads any JSON beside a raw number as a reviver would", () => {
+Deno.test("parseExactJson() reads any JSON beside a raw number as a reviver would", async () => {
   const reviver = (_name: string, value: unknown, context?: { source: string }) =>
     typeof value === "number" ? exactNumber(context?.source ?? "") : value;
   const awkward = String
     .raw`{"a":1.0,"\u0061":1,"":"\\","2":"\\\"","__proto__":{"":[]},"1":[true,false,null]}`;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.json(), (json) => {
       const text = `[${json},\r\n\t${JSON.stringify(JSON.parse(json), null, 1)}, 1.0 ]`;
       deepEqual(JSON.stringify(parseExactJson(text)), JSON.stringify(JSON.parse(text, reviver)));

@@ -19,8 +19,8 @@ function checkSame(text: string): void {
   deepEqual(parse(), wanted, text);
 }
 
-Deno.test("parseJsonInSteps() agrees with parseExactJson(), also with one character changed", () => {
-  fc.assert(fc.property(fc.json(), checkSame));
+Deno.test("parseJsonInSteps() agrees with parseExactJson(), also with one character changed", async () => {
+  await fc.assert(fc.property(fc.json(), checkSame));
   const whole = String
     .raw`{"a":[1,"],\"\\",{"b":[2,3]},[4]],"c":[ ],"__proto__":[5],"c":[6,"é"],"d":{"e":[7]}}`;
   for (let at = 0; at <= whole.length; at++) {

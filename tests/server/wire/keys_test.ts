@@ -14,8 +14,8 @@ import {
 import { anyText } from "../../support/server/any_text.ts";
 import * as fc from "../../support/fast_check.ts";
 
-Deno.test("keyText() undoes bytesOfText() for every well-formed text", () => {
-  fc.assert(fc.property(anyText(), (text) => {
+Deno.test("keyText() undoes bytesOfText() for every well-formed text", async () => {
+  await fc.assert(fc.property(anyText(), (text) => {
     equal(keyText(bytesOfText(text)), text);
   }));
 });

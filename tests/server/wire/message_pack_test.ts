@@ -6,8 +6,8 @@ import { packMessage, unpackInSteps, unpackMessage } from "../../../server/wire/
 import { finishSteps } from "../../../storage/env/mod.ts";
 import * as fc from "../../support/fast_check.ts";
 
-Deno.test("unpackMessage() undoes packMessage() for all that JSON can say", () => {
-  fc.assert(fc.property(fc.json(), (text) => {
+Deno.test("unpackMessage() undoes packMessage() for all that JSON can say", async () => {
+  await fc.assert(fc.property(fc.json(), (text) => {
     const value = JSON.parse(text.replaceAll("__proto__", "proto"));
     deepEqual(JSON.stringify(unpackMessage(packMessage(value))), JSON.stringify(value));
   }));
@@ -44,8 +44,8 @@ Deno.test("unpackMessage() refuses deep nesting without using the stack up", () 
   throws(() => unpackMessage(new Uint8Array(1_000_000).fill(0x91)), { code: "invalid_request" });
 });
 
-Deno.test("unpackMessage() answers or refuses any bytes", () => {
-  fc.assert(
+Deno.test("unpackMessage() answers or refuses any bytes", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
       try {
         unpackMessage(bytes);

@@ -36,7 +36,7 @@ Deno.test("pageJson() is as entryJson() for JSON with any one byte changed, adde
   }
 });
 
-Deno.test("pageJson() is as entryJson() for any keys, types and shapes", () => {
+Deno.test("pageJson() is as entryJson() for any keys, types and shapes", async () => {
   const entry = fc.record({
     key: fc.constantFrom("", "a/b", 'a"', "a\\", "a\n", "\x7f", "\xc3\xa9", "\xc3", "\xa9"),
     bytes: fc.json({ maxDepth: 2 }).map((json) => encoder.encode(json)),
@@ -44,7 +44,7 @@ Deno.test("pageJson() is as entryJson() for any keys, types and shapes", () => {
     expiresAt: fc.constantFrom(undefined, 1_790_000_000_000_001),
   }).map((more) => entryOf("", more));
   const shape = fc.constantFrom<EntryShape>({}, { isExact: true }, { isKeysOnly: true });
-  fc.assert(fc.property(fc.array(entry, { maxLength: 3 }), shape, check), { numRuns: 300 });
+  await fc.assert(fc.property(fc.array(entry, { maxLength: 3 }), shape, check), { numRuns: 300 });
   check([entryOf("[1,\n2]")], { isExact: true });
 });
 

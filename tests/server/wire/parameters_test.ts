@@ -10,8 +10,8 @@ const key = fc.array(fc.constantFrom("\0", "a", "b", "\xfe", "\xff"), { maxLengt
   .map((characters) => characters.join(""));
 const maybe = fc.option(key, { nil: undefined });
 
-Deno.test("readRange() holds exactly the keys that prefix, start and end allow, in order", () => {
-  fc.assert(
+Deno.test("readRange() holds exactly the keys that prefix, start and end allow, in order", async () => {
+  await fc.assert(
     fc.property(maybe, maybe, maybe, key, (prefix, start, end, probe) => {
       const range = readRange({ prefix, start, end });
       const isInside = probe >= (range.start ?? "") &&

@@ -44,7 +44,7 @@ function checkStrictJson(text: string, label: string): void {
   ok(isPortable(JSON.parse(text), 100), label);
 }
 
-Deno.test("unportablePart() agrees with a walk of the parsed value", () => {
+Deno.test("unportablePart() agrees with a walk of the parsed value", async () => {
   const parts = ["\\ud83d", "\\uDBFF", "\\udc00", "\\uDFFF", "\\ud7ff", "\\ue000", "\\\\", '\\"'];
   const text = fc.array(fc.constantFrom(...parts, "ud83d", "[", "1e999", "é"), { maxLength: 4 })
     .map((chosen) => `"${chosen.join("")}"`);
@@ -52,7 +52,7 @@ Deno.test("unportablePart() agrees with a walk of the parsed value", () => {
     ...["1e308", "1.8E+308", "-2e308", "0e999", "1e-999", "true", "false", nested(89), nested(90)],
     ...["1".repeat(309), "2".repeat(309), `0.${"1".repeat(400)}`],
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.oneof(text, other), { maxLength: 3 }), (items) => {
       const json = `[${items}]`;
       equal(unportablePart(encoder.encode(json)) === undefined, isPortable(JSON.parse(json), 90));

@@ -31,13 +31,13 @@ function messagesOf(schema: DescMessage, depth: number): fc.Arbitrary<Record<str
   return fc.record(Object.fromEntries(entries), { requiredKeys: [] });
 }
 
-Deno.test("encoderOf() encodes every message of etcd as toBinary() does", () => {
+Deno.test("encoderOf() encodes every message of etcd as toBinary() does", async () => {
   for (const schema of registry) {
     if (schema.kind !== "message") continue;
     const encode = encoderOf(schema);
     const check = (fields: Record<string, unknown>): void =>
       deepEqual(encode(fields), toBinary(schema, create(schema, fields)));
-    fc.assert(fc.property(messagesOf(schema, 3), check), { numRuns: 20 });
+    await fc.assert(fc.property(messagesOf(schema, 3), check), { numRuns: 20 });
   }
 });
 

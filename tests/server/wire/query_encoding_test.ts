@@ -25,8 +25,8 @@ Deno.test("+ is a space only in a form-encoded value, and doubt is reported", ()
   }
 });
 
-Deno.test("a form-encoded value is read exactly or reported as ambiguous", () => {
-  fc.assert(fc.property(fc.string(), (prefix) => {
+Deno.test("a form-encoded value is read exactly or reported as ambiguous", async () => {
+  await fc.assert(fc.property(fc.string(), (prefix) => {
     const given = new URLSearchParams({ prefix }).toString();
     const { query, ambiguous } = normalizeQuery(given, "auto");
     equal(decodeURIComponent(query) === `prefix=${prefix}`, ambiguous === undefined);

@@ -25,9 +25,9 @@ Deno.test("versionstampText() is 16 digits of the version and four zeros", () =>
   equal(versionstampText(2 ** 32 - 1), "00000000ffffffff0000");
 });
 
-Deno.test("parseVersionstamp() undoes versionstampText(), and text order is version order", () => {
+Deno.test("parseVersionstamp() undoes versionstampText(), and text order is version order", async () => {
   const version = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
-  fc.assert(fc.property(version, version, (left, right) => {
+  await fc.assert(fc.property(version, version, (left, right) => {
     equal(parseVersionstamp(versionstampText(left)), left);
     equal(left < right, versionstampText(left) < versionstampText(right));
   }));
@@ -93,8 +93,8 @@ for (const [text, version] of cases) {
   Deno.test(`parseTime() reads ${text} as ${version}`, () => equal(parseTime(text), version));
 }
 
-Deno.test("parseTime() reads what timeText() writes, for every version", () => {
-  fc.assert(fc.property(fc.integer({ min: 0, max: largest }), (version) => {
+Deno.test("parseTime() reads what timeText() writes, for every version", async () => {
+  await fc.assert(fc.property(fc.integer({ min: 0, max: largest }), (version) => {
     equal(parseTime(timeText(version)), version);
   }));
   equal(timeText(second + 1), "2026-09-21T14:13:20.000001Z");

@@ -44,8 +44,8 @@ Deno.test("hasDotSegment() finds what URL libraries fold, and nothing else", () 
   }
 });
 
-Deno.test("percentDecode() undoes the encoding of any bytes", () => {
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 50 }), (bytes) => {
+Deno.test("percentDecode() undoes the encoding of any bytes", async () => {
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 50 }), (bytes) => {
     const text = String.fromCharCode(...bytes);
     const encoded = [...bytes].map((byte) => "%" + byte.toString(16).padStart(2, "0")).join("");
     equal(percentDecode(encoded, "x"), text);

@@ -57,13 +57,13 @@ function spreadOf(counts: readonly number[]): number {
 }
 
 /** Checks each shard that is not fixed, with its nodes before and after, and all that may take it. */
-function forEachShard(
+async function forEachShard(
   check: (
     shard: Record<"before" | "after" | "takers", PlacementNode[]> & { isPinned: boolean },
     input: PlacementInput,
   ) => void,
-): void {
-  fc.assert(fc.property(inputs, (input) => {
+): Promise<void> {
+  await fc.assert(fc.property(inputs, (input) => {
     const named = (some: readonly number[]) => some.map((nodeId) => input.nodes[nodeId - 1]);
     const takers = input.nodes.filter(({ isAway, isLeaving }) => !isAway && !isLeaving);
     for (const [at, { groupId, nodes }] of place(input).entries()) {
@@ -78,26 +78,26 @@ function forEachShard(
   }));
 }
 
-Deno.test("place() gives each shard its replicas as far as there are nodes, and moves no fixed one", () => {
-  forEachShard(({ before, after, takers }, { replicaCount }) => {
+Deno.test("place() gives each shard its replicas as far as there are nodes, and moves no fixed one", async () => {
+  await forEachShard(({ before, after, takers }, { replicaCount }) => {
     equal(after.length, Math.min(replicaCount, new Set([...before, ...takers]).size));
   });
 });
 
-Deno.test("place() gives nothing to a node that is away or leaves", () => {
-  forEachShard(({ before, after, takers }) => {
+Deno.test("place() gives nothing to a node that is away or leaves", async () => {
+  await forEachShard(({ before, after, takers }) => {
     ok(after.every((one) => before.includes(one) || takers.includes(one)));
   });
 });
 
-Deno.test("place() leaves a shard on a node that leaves only if no other can take it", () => {
-  forEachShard(({ after, takers }) => {
+Deno.test("place() leaves a shard on a node that leaves only if no other can take it", async () => {
+  await forEachShard(({ after, takers }) => {
     ok(!after.some(({ isLeaving }) => isLeaving) || takers.every((one) => after.includes(one)));
   });
 });
 
-Deno.test("place() moves only what it must of a pinned shard, from a node that is away, or if it does not even", () => {
-  forEachShard(({ before, after, isPinned }, { replicaCount, isEvened }) => {
+Deno.test("place() moves only what it must of a pinned shard, from a node that is away, or if it does not even", async () => {
+  await forEachShard(({ before, after, isPinned }, { replicaCount, isEvened }) => {
     const staying = before.filter(({ isLeaving }) => !isLeaving);
     const kept = staying.filter((one) => after.includes(one));
     if (isPinned || !isEvened) equal(kept.length, Math.min(replicaCount, staying.length));
@@ -106,16 +106,16 @@ Deno.test("place() moves only what it must of a pinned shard, from a node that i
   });
 });
 
-Deno.test("place() changes nothing of what it has placed", () => {
-  fc.assert(fc.property(inputs, (input) => {
+Deno.test("place() changes nothing of what it has placed", async () => {
+  await fc.assert(fc.property(inputs, (input) => {
     const placed = place(input);
     const shards = input.shards.map((shard, at) => ({ ...shard, ...placed[at] }));
     deepEqual(place({ ...input, shards }), placed);
   }));
 });
 
-Deno.test("place() has each shard in as many zones as there are", () => {
-  fc.assert(fc.property(calmInputs, (input) => {
+Deno.test("place() has each shard in as many zones as there are", async () => {
+  await fc.assert(fc.property(calmInputs, (input) => {
     const zoneCountOf = (some: readonly number[]) =>
       new Set(some.map((nodeId) => input.nodes[nodeId - 1].zone || nodeId)).size;
     const wanted = Math.min(input.replicaCount, zoneCountOf(ids(input.nodes.length)));
@@ -123,8 +123,8 @@ Deno.test("place() has each shard in as many zones as there are", () => {
   }));
 });
 
-Deno.test("place() gives the nodes of a zone as many shards, and all nodes without one", () => {
-  fc.assert(fc.property(calmInputs, (input) => {
+Deno.test("place() gives the nodes of a zone as many shards, and all nodes without one", async () => {
+  await fc.assert(fc.property(calmInputs, (input) => {
     const placed = place(input);
     for (const nodes of Map.groupBy(input.nodes, ({ zone }) => zone).values()) {
       ok(spreadOf(countsOf(nodes.map(({ nodeId }) => nodeId), placed)) <= 1);
@@ -132,8 +132,8 @@ Deno.test("place() gives the nodes of a zone as many shards, and all nodes witho
   }));
 });
 
-Deno.test("place() copies only to a node that joins, and no more than its part", () => {
-  fc.assert(fc.property(zonelessInputs, (input) => {
+Deno.test("place() copies only to a node that joins, and no more than its part", async () => {
+  await fc.assert(fc.property(zonelessInputs, (input) => {
     const shards = place(input);
     const added = input.nodes.length + 1;
     const placed = place({ ...input, shards, nodes: [...input.nodes, node(added)] });
@@ -198,7 +198,7 @@ const threadedInputs: fc.Arbitrary<PlacementInput> = fc.array(
   });
 });
 
-Deno.test("place() gives a machine one copy at most, and a shard as many as there are machines", () => {
+Deno.test("place() gives a machine one copy at most, and a shard as many as there are machines", async () => {
   const check = (input: PlacementInput) => {
     const named = (some: readonly number[]) =>
       input.nodes.filter(({ nodeId }) => some.includes(nodeId));
@@ -221,11 +221,11 @@ Deno.test("place() gives a machine one copy at most, and a shard as many as ther
     node(3, { machine: "m" }),
   ];
   check({ nodes, shards: [{ groupId: 2, nodes: [1] }], replicaCount: 3, isEvened: false });
-  fc.assert(fc.property(threadedInputs, check));
+  await fc.assert(fc.property(threadedInputs, check));
 });
 
-Deno.test("place() gives the threads of a machine as many shards", () => {
-  fc.assert(fc.property(threadedInputs, (input) => {
+Deno.test("place() gives the threads of a machine as many shards", async () => {
+  await fc.assert(fc.property(threadedInputs, (input) => {
     const nodes = input.nodes.map((one) => ({ ...one, isAway: false, isLeaving: false }));
     const placed = place({ ...input, nodes, isEvened: true });
     for (const threads of Map.groupBy(nodes, ({ machine }) => machine).values()) {
@@ -254,8 +254,8 @@ const someShards = fc.array(fc.record({ nodes: fc.subarray(ids(6), { minLength: 
   size: "max",
 });
 
-Deno.test("leadersOf() names a node of the shard that does not drain, and none that leads two more than another", () => {
-  fc.assert(fc.property(someShards, fc.subarray(ids(6)), (shards, draining) => {
+Deno.test("leadersOf() names a node of the shard that does not drain, and none that leads two more than another", async () => {
+  await fc.assert(fc.property(someShards, fc.subarray(ids(6)), (shards, draining) => {
     const members = ids(6).map((id) => member(id, { isDraining: draining.includes(id) }));
     const leaders = leadersOf(stateOf(shards, members));
     const countOf = (nodeId?: number) => [...leaders.values()].filter((id) => id === nodeId).length;
@@ -268,12 +268,14 @@ Deno.test("leadersOf() names a node of the shard that does not drain, and none t
   }));
 });
 
-Deno.test("leadersOf() takes a given leader if it has the shard, and moves no other for it", () => {
-  fc.assert(fc.property(someShards, fc.constantFrom(...ids(6)), ([first, ...others], leaderId) => {
-    const wanted = new Map(leadersOf(stateOf([first, ...others])));
-    if (first.nodes.includes(leaderId)) wanted.set(0, leaderId);
-    deepEqual(leadersOf(stateOf([{ ...first, leaderId }, ...others])), wanted);
-  }));
+Deno.test("leadersOf() takes a given leader if it has the shard, and moves no other for it", async () => {
+  await fc.assert(
+    fc.property(someShards, fc.constantFrom(...ids(6)), ([first, ...others], leaderId) => {
+      const wanted = new Map(leadersOf(stateOf([first, ...others])));
+      if (first.nodes.includes(leaderId)) wanted.set(0, leaderId);
+      deepEqual(leadersOf(stateOf([{ ...first, leaderId }, ...others])), wanted);
+    }),
+  );
 });
 
 Deno.test("leadersOf() has each thread lead, also by a chain of changes, and spreads leaders over machines", () => {

@@ -25,9 +25,9 @@ function keysOf(cursor: StoreCursor): string[] {
   return keys;
 }
 
-Deno.test("MergedStore reads several trees as if they were one, both ways", () => {
+Deno.test("MergedStore reads several trees as if they were one, both ways", async () => {
   const anyKeys = fc.uniqueArray(fc.string({ minLength: 1, maxLength: 4 }), { maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyKeys, fc.boolean(), fc.integer({ min: 2, max: 5 }), (keys, reverse, count) => {
       const latin = keys.map((key) => key.replace(/[^a-zA-Z0-9/{}]/g, "x"));
       const unique = [...new Set(latin)];

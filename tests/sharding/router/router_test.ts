@@ -313,7 +313,7 @@ function shown(result: CommandResult): unknown {
 
 Deno.test("Several shards answer every command as one does", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(someCommand, { minLength: 20, maxLength: 60 }), async (commands) => {
+    fc.property(fc.array(someCommand, { minLength: 20, maxLength: 60 }), async (commands) => {
       await using one = await TestNode.open();
       await using several = await TestNode.open({}, { shardCount });
       const nodes = [one, several].map((node) => ({ node, earlier: [] as number[] }));

@@ -11,14 +11,14 @@ import * as fc from "../../support/fast_check.ts";
  *
  * @param decode Must not keep the bytes.
  */
-export function survivesDamage(
+export async function survivesDamage(
   written: fc.Arbitrary<Uint8Array>,
   decode: (bytes: Uint8Array) => void,
-): void {
+): Promise<void> {
   const damage = fc.array(fc.record({ place: fc.nat(), value: fc.integer({ min: 0, max: 255 }) }), {
     maxLength: 4,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(written, fc.nat(), damage, (bytes, cut, changes) => {
       const damaged = bytes.slice(0, cut % (bytes.length + 1));
       for (const { place, value } of changes) {

@@ -139,7 +139,7 @@ Deno.test("every version can be restored, however often the log is gathered and 
     maxLength: 14,
   });
   await fc.assert(
-    fc.asyncProperty(writes, jobs, async (all, jobs) => {
+    fc.property(writes, jobs, async (all, jobs) => {
       const archive = new TestArchive();
       const clock = new MovedClock();
       const gatherer = new LogConsolidator({ ...archive, folder, clock });

@@ -163,7 +163,7 @@ Deno.test("expireTimelines() never takes a moment of the window, however often i
   const segments = fc.uniqueArray(segment, { minLength: 3, maxLength: 14, selector: segmentName });
   const windows = fc.array(fc.tuple(fc.nat(20), fc.nat(3)), { minLength: 1, maxLength: 4 });
   await fc.assert(
-    fc.asyncProperty(segments, windows, fc.nat(1_000), async (segments, windows, seed) => {
+    fc.property(segments, windows, fc.nat(1_000), async (segments, windows, seed) => {
       const inner = await storeWith(segments.slice(0, -2));
       const scheduler = new Scheduler();
       const clock = new SimClock(scheduler);

@@ -4,12 +4,12 @@ import { gapsOf, restorableSpansOf } from "../../../storage/archive/restorable_s
 import * as fc from "../../support/fast_check.ts";
 
 // Guarantee: BAK-1
-Deno.test("restorableSpansOf() has each version to which a route leads, and no other", () => {
+Deno.test("restorableSpansOf() has each version to which a route leads, and no other", async () => {
   const segment = fc.tuple(fc.nat(12), fc.integer({ min: 1, max: 5 }), fc.boolean())
     .map(([from, length, isLog]): Segment => (
       { folder: "p/", from, to: from + length, job: isLog ? undefined : "a1" }
     ));
-  fc.assert(fc.property(fc.array(segment, { maxLength: 8 }), (segments) => {
+  await fc.assert(fc.property(fc.array(segment, { maxLength: 8 }), (segments) => {
     const restorableSpans = restorableSpansOf(segments);
     for (let to = 1; to <= 18; to++) {
       const isReached = findRoute(segments, { from: 0, to }).reached === to;

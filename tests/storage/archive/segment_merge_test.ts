@@ -27,7 +27,7 @@ const writes = fc.array(
 Deno.test("SegmentMerge shows every write of overlapping pieces once, whatever else they have", async () => {
   const cuts = fc.array(fc.integer({ min: 1, max: 19 }), { maxLength: 5 });
   await fc.assert(
-    fc.asyncProperty(writes, cuts, fc.nat(3), async (all, cuts, overlap) => {
+    fc.property(writes, cuts, fc.nat(3), async (all, cuts, overlap) => {
       const archive = new TestArchive();
       const { scratch, store, clock, disk } = archive;
       // The log has all writes in each piece: a cut must find its own.

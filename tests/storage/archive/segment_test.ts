@@ -13,9 +13,9 @@ import * as fc from "../../support/fast_check.ts";
 const log = (from: number, to: number): Segment => ({ folder: "p/", from, to, job: undefined });
 const backup = (from: number, to: number): Segment => ({ folder: "p/", from, to, job: "a1" });
 
-Deno.test("versionName() sorts as versions do, and is read back", () => {
+Deno.test("versionName() sorts as versions do, and is read back", async () => {
   const version = fc.integer({ min: 1_000_000_000_000_000, max: 8_000_000_000_000_000 });
-  fc.assert(fc.property(version, version, (left, right) => {
+  await fc.assert(fc.property(version, version, (left, right) => {
     equal(parseVersionName(versionName(left)), left);
     equal(versionName(left) < versionName(right), left < right);
   }));
@@ -59,10 +59,10 @@ Deno.test("findRoute() begins with a full backup, and never goes on with one", (
   deepEqual(steps, [log(10, 15)]);
 });
 
-Deno.test("findRoute() reaches all that any other way reaches", () => {
+Deno.test("findRoute() reaches all that any other way reaches", async () => {
   const segment = fc.tuple(fc.nat(12), fc.integer({ min: 1, max: 5 }), fc.boolean())
     .map(([from, length, isLog]) => (isLog ? log : backup)(from, from + length));
-  fc.assert(fc.property(fc.array(segment, { maxLength: 8 }), fc.nat(16), (segments, to) => {
+  await fc.assert(fc.property(fc.array(segment, { maxLength: 8 }), fc.nat(16), (segments, to) => {
     const reachable = new Set([0]);
     for (let isNew = true; isNew;) {
       isNew = false;

@@ -101,7 +101,7 @@ Deno.test("buildTrees() restores every version, with the tables of a full backup
   const cuts = fc.tuple(fc.nat(20), fc.nat(20), fc.nat(20)).map((all) => all.sort((a, b) => a - b));
   const asked = fc.integer({ min: 10, max: 20 });
   await fc.assert(
-    fc.asyncProperty(writes, cuts, asked, fc.boolean(), async (all, [c, b, a], to, isSame) => {
+    fc.property(writes, cuts, asked, fc.boolean(), async (all, [c, b, a], to, isSame) => {
       const archive = new TestArchive();
       const other = [write("c1", 3, "c"), write("l1", 4, "l"), write("r1", 12, "r")];
       // As a tree has them: what is newer stands above. It was read when version 20 was there.

@@ -104,14 +104,14 @@ Deno.test("BlockCache of capacity 0 keeps nothing", () => {
   throws(() => new BlockCache(-1), expectedInvariant());
 });
 
-Deno.test("BlockCache stays within its capacity and never returns a wrong block", () => {
+Deno.test("BlockCache stays within its capacity and never returns a wrong block", async () => {
   const action = fc.record({
     table: fc.nat(2),
     index: fc.nat(9),
     what: fc.constantFrom("get", "get", "set", "set", "drop"),
     size: fc.nat(2_000),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 200 }), (actions) => {
       const cache = new BlockCache(8 * unit);
       const tables = [0, 1, 2].map(() => cache.register(10));
@@ -161,13 +161,13 @@ Deno.test("BlockCache.admits() takes a block once full only if it was missed sho
   equal(read(80), false);
 });
 
-Deno.test("BlockCache.admits() agrees with a list of all misses", () => {
+Deno.test("BlockCache.admits() agrees with a list of all misses", async () => {
   const action = fc.oneof(
     { weight: 20, arbitrary: fc.record({ what: fc.constant("read"), index: fc.nat(19) }) },
     { weight: 4, arbitrary: fc.record({ what: fc.constant("scan"), index: fc.nat(19) }) },
     { weight: 1, arbitrary: fc.record({ what: fc.constant("drop"), index: fc.nat(19) }) },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 300 }), fc.nat(12), (actions, roomCount) => {
       const cache = new BlockCache(roomCount * unit);
       const tables = [cache.register(10), cache.register(10)];

@@ -163,14 +163,14 @@ const drawnTable = fc.record({
   ),
 });
 
-Deno.test("pickReclaim() ends, even where no merge drops anything", () => {
+Deno.test("pickReclaim() ends, even where no merge drops anything", async () => {
   const rules = fc.constantFrom(
     [],
     [countRule("kc", 40, 3)],
     [timeRule("ka", 10), countRule("kf", 50, 2), timeRule("kg", 50)],
   );
   const tables = fc.array(drawnTable, { maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(tables, { minLength: 1, maxLength: 5 }),
       rules,

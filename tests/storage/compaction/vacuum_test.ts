@@ -142,7 +142,7 @@ const drawnRules = fc.record({
 
 Deno.test("Engine.vacuum() leaves no entry that the horizons let go, and all else as it was", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(drawnStep, { minLength: 10, maxLength: 60 }),
       drawnRules,
       async (steps, { counted, isTimed, back }) => {
@@ -485,8 +485,8 @@ const drawn = fc.array(fc.array(fc.tuple(letters, fc.boolean()), { maxLength: 6 
   maxLength: 5,
 });
 
-Deno.test("VacuumSweep ends with no two tables that share keys, whatever the tree", () => {
-  fc.assert(fc.property(drawn, (given) => {
+Deno.test("VacuumSweep ends with no two tables that share keys, whatever the tree", async () => {
+  await fc.assert(fc.property(drawn, (given) => {
     let number = 1;
     const levels = given.map((tables, level) => {
       const metas = tables.map(([range, isDead]) => tableOf(number++, range, isDead ? dead : {}));

@@ -41,8 +41,8 @@ function write(out: ByteWriter, field: FieldOf<typeof fields>): void {
   }
 }
 
-Deno.test("ByteReader reads the output of ByteWriter, and refuses it when it is cut", () => {
-  fc.assert(fc.property(fc.array(fields, { maxLength: 20 }), (list) => {
+Deno.test("ByteReader reads the output of ByteWriter, and refuses it when it is cut", async () => {
+  await fc.assert(fc.property(fc.array(fields, { maxLength: 20 }), (list) => {
     const out = new ByteWriter(16);
     for (const field of list) write(out, field);
     const source = out.copy();
@@ -56,8 +56,8 @@ Deno.test("ByteReader reads the output of ByteWriter, and refuses it when it is 
   }));
 });
 
-Deno.test("ByteReader stays within its bounds for any bytes", () => {
-  fc.assert(fc.property(
+Deno.test("ByteReader stays within its bounds for any bytes", async () => {
+  await fc.assert(fc.property(
     fc.uint8Array({ maxLength: 40 }),
     fc.array(fc.constantFrom("u8", "u32", "u64", "varint", "bytesPrefixed"), {
       maxLength: 12,

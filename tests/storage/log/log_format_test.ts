@@ -24,15 +24,17 @@ const place = fc.record({
   position: fc.integer({ min: 0, max: 2 ** 32 }).map((number) => number * 16),
 });
 
-Deno.test("parseFrameHeader() reads the header that sealFrame() wrote", () => {
-  fc.assert(fc.property(place, fc.uint8Array({ maxLength: 200 }), fc.nat(), (at, body, back) => {
-    const mark = { fileNumber: at.fileNumber, position: Math.max(0, at.position - back) };
-    const frame = framed(body);
-    sealFrame(frame, at, mark);
-    const header = parseFrameHeader(frame, 0, { ...at, fileSizeBytes });
-    deepEqual([header?.bodySizeBytes, header?.mark], [body.length, mark]);
-    equal(header !== undefined && isFrameBody(body, header, at), true);
-  }));
+Deno.test("parseFrameHeader() reads the header that sealFrame() wrote", async () => {
+  await fc.assert(
+    fc.property(place, fc.uint8Array({ maxLength: 200 }), fc.nat(), (at, body, back) => {
+      const mark = { fileNumber: at.fileNumber, position: Math.max(0, at.position - back) };
+      const frame = framed(body);
+      sealFrame(frame, at, mark);
+      const header = parseFrameHeader(frame, 0, { ...at, fileSizeBytes });
+      deepEqual([header?.bodySizeBytes, header?.mark], [body.length, mark]);
+      equal(header !== undefined && isFrameBody(body, header, at), true);
+    }),
+  );
 });
 
 Deno.test("a frame with a flipped bit is invalid", () => {

@@ -234,7 +234,7 @@ Deno.test(
   "Engine agrees with a model that forgets nothing, under rules that come, count and go",
   withShare({ few: 3, sweep: Infinity }, async (share) => {
     let droppedCount = 0;
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(stepArbitrary, { minLength: 40, maxLength: 200, size: "max" }),
       fc.array(part, { minLength: 6, maxLength: 6 }),
       async (steps, parts) => {

@@ -63,8 +63,8 @@ const editArbitrary: fc.Arbitrary<VersionEdit> = fc.record({
   added: fc.array(fc.record({ level, meta }), { maxLength: 5 }),
 });
 
-Deno.test("decodeEdit() reads the output of encodeEdit()", () => {
-  fc.assert(fc.property(editArbitrary, (edit) => {
+Deno.test("decodeEdit() reads the output of encodeEdit()", async () => {
+  await fc.assert(fc.property(editArbitrary, (edit) => {
     deepEqual(structuredClone(decodeEdit(encodeEdit(edit))), structuredClone(edit));
   }));
 });
@@ -82,8 +82,8 @@ Deno.test("encodeEdit() writes format 2 where each seed is the table's number", 
   deepEqual(encodeEdit({ ...seeded, isFull: false })[0], 4);
 });
 
-Deno.test("decodeEdit() refuses every cut and fails only with MalformedBytesError", () => {
-  fc.assert(fc.property(editArbitrary, fc.nat(), fc.nat({ max: 7 }), (edit, place, bit) => {
+Deno.test("decodeEdit() refuses every cut and fails only with MalformedBytesError", async () => {
+  await fc.assert(fc.property(editArbitrary, fc.nat(), fc.nat({ max: 7 }), (edit, place, bit) => {
     const bytes = encodeEdit(edit);
     throws(() => decodeEdit(bytes.subarray(0, place % bytes.length)), MalformedBytesError);
     const flipped = bytes.slice();

@@ -2,8 +2,8 @@ import { deepEqual, equal } from "node:assert/strict";
 import { KeyTree } from "../../../storage/memtable/key_tree.ts";
 import * as fc from "../../support/fast_check.ts";
 
-Deno.test("KeyTree finds exactly the added keys, and links its leaves in order", () => {
-  fc.assert(
+Deno.test("KeyTree finds exactly the added keys, and links its leaves in order", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.integer({ min: 0, max: 9_999 }), { maxLength: 3_000, size: "max" }),
       (numbers) => {
@@ -32,9 +32,9 @@ Deno.test("KeyTree finds exactly the added keys, and links its leaves in order",
   );
 });
 
-Deno.test("KeyTree.findInSeries() agrees with find(), whatever is added around the series", () => {
+Deno.test("KeyTree.findInSeries() agrees with find(), whatever is added around the series", async () => {
   const step = fc.tuple(fc.constantFrom("a", "c", "c", "c", "k"), fc.integer({ min: -2, max: 9 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 2_000, size: "max" }), (steps) => {
       const tree = new KeyTree();
       let last = 10_000;

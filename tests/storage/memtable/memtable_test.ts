@@ -30,8 +30,8 @@ interface Entry {
 
 const keyArbitrary = fc.string({ unit: fc.constantFrom("a", "b", "c", "\xff"), maxLength: 4 });
 
-Deno.test("Memtable returns entries in order, in both directions and from any key", () => {
-  fc.assert(
+Deno.test("Memtable returns entries in order, in both directions and from any key", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(keyArbitrary, fc.boolean()), { minLength: 1, maxLength: 400 }),
       fc.array(fc.tuple(keyArbitrary, fc.integer({ min: 0, max: 400 })), { maxLength: 20 }),

@@ -239,7 +239,7 @@ Deno.test("compact() changes no result of a read at the horizons or above", asyn
     value: fc.string({ unit: "grapheme-ascii", maxLength: 30 }),
   });
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.uniqueArray(entry, {
         selector: ({ key, version }) => `${key}@${version}`,
         minLength: 4,
@@ -342,7 +342,7 @@ function drain(merge: CompactionMerge): (ModelEntry | undefined)[] {
 
 Deno.test("CompactionMerge reads runs of several tables as one sequence, the newer run first", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.tuple(entriesArbitrary, fc.integer({ min: 1, max: 5 })), {
         minLength: 1,
         maxLength: 6,

@@ -230,14 +230,14 @@ Deno.test("planInPlace() keeps the table's level and minds all that is deeper", 
   deepEqual(plan.deeperRanges.map(({ smallestKey }) => smallestKey), ["kd", "ka", "kc"]);
 });
 
-Deno.test("pickCompaction() leaves no older version of a key above or beside its inputs", () => {
+Deno.test("pickCompaction() leaves no older version of a key above or beside its inputs", async () => {
   const key = fc.integer({ min: 0, max: 30 });
   const range = fc.tuple(key, key).map(([a, b]) => {
     const text = (value: number) => `k${String(value).padStart(2, "0")}`;
     return `${text(Math.min(a, b))}-${text(Math.max(a, b))}`;
   });
   const level = fc.array(fc.tuple(range, fc.nat(100), fc.nat(3_000)), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(level, { minLength: 1, maxLength: levelCount, size: "max" }), (drawn) => {
       let number = 1_000;
       const levels = drawn.map((tables, at) => {

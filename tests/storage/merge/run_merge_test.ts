@@ -25,7 +25,7 @@ class ListRun implements RunCursor {
   }
 }
 
-Deno.test("RunMerge shows all entries in order, of equal ones the newest run first", () => {
+Deno.test("RunMerge shows all entries in order, of equal ones the newest run first", async () => {
   const entry = fc.tuple(fc.constantFrom("a", "b", "c"), fc.nat(4));
   const run = fc.uniqueArray(entry, { selector: String })
     .map((list) =>
@@ -33,7 +33,7 @@ Deno.test("RunMerge shows all entries in order, of equal ones the newest run fir
         left[0] < right[0] ? -1 : left[0] > right[0] ? 1 : right[1] - left[1]
       )
     );
-  fc.assert(fc.property(fc.array(run, { maxLength: 6 }), (runs) => {
+  await fc.assert(fc.property(fc.array(run, { maxLength: 6 }), (runs) => {
     const merge = new RunMerge(runs.map((entries, rank) => new ListRun(rank, entries)));
     const seen: string[] = [];
     for (; merge.cursor !== undefined; merge.next()) {

@@ -47,9 +47,9 @@ for (const { key, want } of keys) {
   });
 }
 
-Deno.test("ruleOf() finds the rule with the longest prefix of a key", () => {
+Deno.test("ruleOf() finds the rule with the longest prefix of a key", async () => {
   const piece = fc.string({ unit: fc.constantFrom("a", "b", "\xff"), maxLength: 4 });
-  fc.assert(fc.property(fc.uniqueArray(piece, { maxLength: 12 }), piece, (prefixes, rest) => {
+  await fc.assert(fc.property(fc.uniqueArray(piece, { maxLength: 12 }), piece, (prefixes, rest) => {
     const rules = prefixes.map((prefix) => timeRule(`k${prefix}`, 1))
       .sort((left, right) => left.prefix < right.prefix ? -1 : 1);
     const key = `k${rest}`;
@@ -80,11 +80,11 @@ for (const { start, end, want } of ranges) {
   });
 }
 
-Deno.test("horizonOver() is at or above the horizon of every key of the range", () => {
+Deno.test("horizonOver() is at or above the horizon of every key of the range", async () => {
   const piece = fc.string({ unit: fc.constantFrom("a", "b", "\xff"), maxLength: 3 });
   const rule = fc.tuple(piece, fc.nat({ max: 9 }));
   const rulesArbitrary = fc.uniqueArray(rule, { maxLength: 6, selector: ([prefix]) => prefix });
-  fc.assert(fc.property(rulesArbitrary, piece, piece, piece, (given, start, end, inside) => {
+  await fc.assert(fc.property(rulesArbitrary, piece, piece, piece, (given, start, end, inside) => {
     const rules = given.map(([prefix, version]) => timeRule(`k${prefix}`, version))
       .sort((left, right) => left.prefix < right.prefix ? -1 : 1);
     const some = withRules(rules, 5);

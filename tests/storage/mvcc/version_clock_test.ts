@@ -114,14 +114,14 @@ Deno.test("VersionClock.close() never falls, and stays at or above the last vers
   throws(() => versions.close(NaN), expectedInvariant());
 });
 
-Deno.test("VersionClock rises strictly and keeps its windows while the clock jumps", () => {
+Deno.test("VersionClock rises strictly and keeps its windows while the clock jumps", async () => {
   const step = fc.record({
     jump: fc.integer({ min: -1_000_000, max: 1_000_000 }),
     count: fc.integer({ min: 1, max: 50 }),
     isClosing: fc.boolean(),
     restart: fc.boolean(),
   });
-  fc.assert(fc.property(fc.array(step), (steps) => {
+  await fc.assert(fc.property(fc.array(step), (steps) => {
     const hand = new HandClock(10_000_000);
     let versions = new VersionClock(hand);
     let last = 0;

@@ -57,8 +57,8 @@ const moveArbitrary = fc.oneof(
   },
 );
 
-Deno.test("MergeCursor matches one sorted array in both directions; the first source wins a tie", () => {
-  fc.assert(
+Deno.test("MergeCursor matches one sorted array in both directions; the first source wins a tie", async () => {
+  await fc.assert(
     fc.property(
       fc.array(entryArbitrary, { maxLength: 40 }),
       fc.integer({ min: 1, max: 5 }),

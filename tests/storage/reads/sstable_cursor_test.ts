@@ -27,7 +27,7 @@ const optionsArbitrary = fc.record({
 
 Deno.test("SstableCursor returns the same entries as a sorted array", async () => {
   await fc.assert(
-    fc.asyncProperty(entriesArbitrary, optionsArbitrary, async (entries, options) => {
+    fc.property(entriesArbitrary, optionsArbitrary, async (entries, options) => {
       const disk = diskWith("d");
       const meta = await writeTable(disk, entries, { directory: "d", number: 1, options });
       const reader = openTable(disk, meta, { directory: "d", cacheBytes: 4_000 });
@@ -40,7 +40,7 @@ Deno.test("SstableCursor returns the same entries as a sorted array", async () =
 
 Deno.test("SstableCursor matches a sorted array through random steps and searches", async () => {
   await fc.assert(
-    fc.asyncProperty(entriesArbitrary, stepsArbitrary, async (entries, steps) => {
+    fc.property(entriesArbitrary, stepsArbitrary, async (entries, steps) => {
       const disk = diskWith("d");
       const meta = await writeTable(disk, entries, { directory: "d", number: 1 });
       const reader = openTable(disk, meta, { directory: "d" });

@@ -29,7 +29,7 @@ function getFrom(reader: SstableReader, key: string, version: number): ModelEntr
 
 Deno.test("SstableReader.get() finds the newest entry at or below a version", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       entriesArbitrary,
       fc.constantFrom(0, 3_000, 1e9),
       async (entries, cacheBytes) => {

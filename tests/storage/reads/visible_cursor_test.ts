@@ -23,8 +23,8 @@ function memtableOf(writes: readonly { key: string; value: string | undefined }[
   return { memtable, model };
 }
 
-Deno.test("VisibleCursor returns the visible values at its version, forward and in reverse", () => {
-  fc.assert(
+Deno.test("VisibleCursor returns the visible values at its version, forward and in reverse", async () => {
+  await fc.assert(
     fc.property(
       fc.array(writeArbitrary, { maxLength: 200, size: "max" }),
       fc.integer({ min: 0, max: 200 }),
@@ -42,8 +42,8 @@ Deno.test("VisibleCursor returns the visible values at its version, forward and 
   );
 });
 
-Deno.test("VisibleCursor pauses among deleted keys without losing a value", () => {
-  fc.assert(
+Deno.test("VisibleCursor pauses among deleted keys without losing a value", async () => {
+  await fc.assert(
     fc.property(
       fc.array(writeArbitrary, { maxLength: 100, size: "max" }),
       fc.integer({ min: 0, max: 100 }),

@@ -34,8 +34,8 @@ function cursorOver(payload: Uint8Array): BlockCursor {
 
 const intervalArbitrary = fc.constantFrom(1, 2, 3, 16, 1_024);
 
-Deno.test("BlockCursor returns the same entries as a sorted array", () => {
-  fc.assert(
+Deno.test("BlockCursor returns the same entries as a sorted array", async () => {
+  await fc.assert(
     fc.property(entriesArbitrary, intervalArbitrary, (entries, interval) => {
       expectCursorEquals(cursorOver(payloadOf(entries, interval)), entries);
     }),
@@ -43,8 +43,8 @@ Deno.test("BlockCursor returns the same entries as a sorted array", () => {
   );
 });
 
-Deno.test("BlockCursor matches a sorted array through random steps and searches", () => {
-  fc.assert(
+Deno.test("BlockCursor matches a sorted array through random steps and searches", async () => {
+  await fc.assert(
     fc.property(entriesArbitrary, intervalArbitrary, stepsArbitrary, (entries, interval, steps) => {
       expectWalkEquals(cursorOver(payloadOf(entries, interval)), entries, steps);
     }),
@@ -123,8 +123,8 @@ function patched(at: number, bytes: readonly number[]): Uint8Array {
   return copy;
 }
 
-Deno.test("BlockCursor ends or throws corruption for any bytes, and never reads outside", () => {
-  fc.assert(
+Deno.test("BlockCursor ends or throws corruption for any bytes, and never reads outside", async () => {
+  await fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 120 }),
       fc.integer({ min: 1, max: 3 }),

@@ -15,7 +15,7 @@ async function filterBytes(keys: readonly string[], bitsPerKey: number): Promise
 Deno.test("BloomFilter.mayContain() never denies a key that was added", async () => {
   const bits = fc.integer({ min: 1, max: 64 });
   await fc.assert(
-    fc.asyncProperty(fc.array(keyArbitrary), bits, async (keys, bitsPerKey) => {
+    fc.property(fc.array(keyArbitrary), bits, async (keys, bitsPerKey) => {
       const filter = new BloomFilter(await filterBytes(keys, bitsPerKey));
       for (const key of keys) ok(filter.mayContain(key), JSON.stringify(key));
     }),

@@ -56,8 +56,8 @@ const death = fc.record({
   sizeBytes: fc.integer({ min: 1, max: 3_000 }),
 });
 
-Deno.test("deadShare() is exact at both ends, and never falls while the horizon rises", () => {
-  fc.assert(fc.property(fc.array(death, { minLength: 1, maxLength: 300 }), (deaths) => {
+Deno.test("deadShare() is exact at both ends, and never falls while the horizon rises", async () => {
+  await fc.assert(fc.property(fc.array(death, { minLength: 1, maxLength: 300 }), (deaths) => {
     const sketch = sketchOf(deaths);
     const versions = deaths.map(({ version }) => version).sort((left, right) => left - right);
     const [first, last] = [versions[0], versions[versions.length - 1]];

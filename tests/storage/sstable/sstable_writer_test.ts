@@ -62,7 +62,7 @@ Deno.test("SstableWriter.finish() returns the description of the table", async (
 
 Deno.test("SstableWriter.sizeBytesEstimate is near the size of the finished file", async () => {
   await fc.assert(
-    fc.asyncProperty(entriesArbitrary, async (entries) => {
+    fc.property(entriesArbitrary, async (entries) => {
       const writer = writerOn(diskWith("d"));
       for (const entry of entries) addEntry(writer, entry);
       const estimate = writer.sizeBytesEstimate;

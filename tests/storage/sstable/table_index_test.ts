@@ -22,8 +22,8 @@ function indexBytes(entries: readonly Place[], perBlock: number): Uint8Array {
   return out.copy();
 }
 
-Deno.test("TableIndex.find() returns the block of an entry, or the block before a missing one", () => {
-  fc.assert(
+Deno.test("TableIndex.find() returns the block of an entry, or the block before a missing one", async () => {
+  await fc.assert(
     fc.property(entriesArbitrary, fc.integer({ min: 1, max: 4 }), (entries, perBlock) => {
       const index = new TableIndex(new ByteReader(indexBytes(entries, perBlock)));
       equal(index.blockCount, Math.ceil(entries.length / perBlock));

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Hono } from "npm:hono@4.13.19";
+import type { Hono } from "npm:hono@5.0.9";
 import { buildApp } from "../../../server/app.ts";
 import type { AppContext, WorkerContext } from "../../../server/http/context.ts";
 import type { Handler } from "../../../server/middleware/page_access.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Hono } from "npm:hono@4.13.19";
+import type { Hono } from "npm:hono@5.0.9";
 import { appConfig } from "../../../server/http/context.ts";
 import { Node } from "../../../server/node/lifecycle.ts";
 import { openScratch } from "../../../server/node/mod.ts";

@@ -14,9 +14,9 @@ import { preview } from "./preview.ts";
 
 const run = (input: string, flags: string) => preview([Buffer.from(input)], flags);
 
-Deno.test("removing the guards of an exported cell restores any text", () => {
+Deno.test("removing the guards of an exported cell restores any text", async () => {
   const piece = fc.constantFrom(..."'\"=-;\t\n a", "[]", '["', '"]', "{}");
-  fc.assert(fc.property(fc.array(piece, { maxLength: 8 }), (pieces) => {
+  await fc.assert(fc.property(fc.array(piece, { maxLength: 8 }), (pieces) => {
     const text = pieces.join("");
     equal(JSON.parse(textCellJson(guardFormulas(guardJson(text)))), text);
   }));
@@ -53,10 +53,10 @@ Deno.test("import --nested builds objects and arrays, and keeps overlapping colu
   match(stderr, /"c.d" .* "c" is also a column/);
 });
 
-Deno.test("the header of any field names that field", () => {
+Deno.test("the header of any field names that field", async () => {
   const name = fc.array(fc.constantFrom(...'a0. "\\,', "(key)"), { maxLength: 4 })
     .map((pieces) => pieces.join(""));
-  fc.assert(fc.property(fc.array(name, { minLength: 1, maxLength: 3 }), (names) => {
+  await fc.assert(fc.property(fc.array(name, { minLength: 1, maxLength: 3 }), (names) => {
     deepEqual(headerSegments(headerOf(fieldText(names)).trim()), names);
   }));
 });

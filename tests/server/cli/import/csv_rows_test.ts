@@ -18,7 +18,7 @@ Deno.test("readRows yields the same rows wherever chunks end", async () => {
     picks.map((at) => pieces[at]).join("")
   );
   await fc.assert(
-    fc.asyncProperty(fc.array(chunk), fc.nat(3), async (texts, kind) => {
+    fc.property(fc.array(chunk), fc.nat(3), async (texts, kind) => {
       const dialect = { delimiter: ",", hasQuotes: kind !== 0, isPadded: kind === 1 };
       const options = { dialect, sizeBytesMax: 1_000 };
       deepEqual(

@@ -82,9 +82,9 @@ Deno.test("readImportLine() refuses a value of Deno KV that nests too deeply", (
   throws(() => readImportLine(line, nowMicros), { name: "TypeError", message: /nests deeper/ });
 });
 
-Deno.test("rawField() finds each field's own text", () => {
+Deno.test("rawField() finds each field's own text", async () => {
   const texts = fc.array(fc.tuple(fc.string(), fc.json()), { minLength: 1 });
-  fc.assert(fc.property(texts, fc.constantFrom("", " ", "\t "), (fields, gap) => {
+  await fc.assert(fc.property(texts, fc.constantFrom("", " ", "\t "), (fields, gap) => {
     const parts = fields.map(([name, json]) => `${gap}${JSON.stringify(name)}${gap}:${gap}${json}`);
     const line = `{${parts.join(`${gap},`)}${gap}}`;
     const last = new Map(fields);

@@ -6,7 +6,7 @@ import * as fc from "../../../support/fast_check.ts";
 Deno.test("ImportPipeline applies the last record of each key, across a failure and a resume", async () => {
   const numbers = (max: number) => fc.array(fc.nat(max), { minLength: 20, maxLength: 40 });
   await fc.assert(
-    fc.asyncProperty(numbers(8), numbers(60), fc.nat(20), async (keys, delays, failing) => {
+    fc.property(numbers(8), numbers(60), fc.nat(20), async (keys, delays, failing) => {
       const stored = new Map<string, string>();
       let position = 0;
       let callCount = 0;

@@ -29,10 +29,10 @@ Deno.test("every form of a MongoDB date becomes the same text", () => {
   match(notes.join(), /invalid/);
 });
 
-Deno.test("MongoDB dates sort as text in the order of time, and agree with Date", () => {
+Deno.test("MongoDB dates sort as text in the order of time, and agree with Date", async () => {
   const ms = fc.tuple(fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n), fc.nat(24))
     .map(([value, shift]) => value >> BigInt(shift));
-  fc.assert(fc.property(ms, ms, (a, b) => {
+  await fc.assert(fc.property(ms, ms, (a, b) => {
     equal(long(a) < long(b), a < b);
     const date = new Date(Number(a));
     if (Number.isNaN(date.getTime())) return;

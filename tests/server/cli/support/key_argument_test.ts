@@ -10,10 +10,10 @@ import { percentDecode } from "../../../../server/wire/url.ts";
 import { anyText } from "../../../support/server/any_text.ts";
 import * as fc from "../../../support/fast_check.ts";
 
-Deno.test("keyPath() survives a URL parser and decodes to the key's bytes", () => {
+Deno.test("keyPath() survives a URL parser and decodes to the key's bytes", async () => {
   const segment = fc.constantFrom(".", "..", "", "a", "%2e", "ä", "\0", "?", "#", "\\");
   const keys = fc.array(segment, { minLength: 1 }).map((parts) => parts.join("/"));
-  fc.assert(fc.property(fc.oneof(keys, anyText(1)), (text) => {
+  await fc.assert(fc.property(fc.oneof(keys, anyText(1)), (text) => {
     fc.pre(text !== "." && text !== "..");
     const bytes = new TextEncoder().encode(text);
     const { pathname } = new URL(`http://a${keyPath(bytes)}`);

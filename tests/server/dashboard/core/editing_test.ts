@@ -13,9 +13,9 @@ Deno.test("fromEditor() keeps the BOM and the ending of each line", () => {
   equal(fromEditor("b\nc\n", "a\nb\r\nc\n"), "b\r\nc\n");
 });
 
-Deno.test("fromEditor() stores what was typed, and unchanged text exactly", () => {
+Deno.test("fromEditor() stores what was typed, and unchanged text exactly", async () => {
   const texts = fc.string({ unit: fc.constantFrom("a", "b", ",", "\r", "\n") });
-  fc.assert(fc.property(texts, texts, (stored, typed) => {
+  await fc.assert(fc.property(texts, texts, (stored, typed) => {
     equal(fromEditor(toEditor(stored), stored), stored);
     equal(toEditor(fromEditor(toEditor(typed), stored)), toEditor(typed));
   }));

@@ -188,7 +188,7 @@ for (const protocol of [19, 20]) {
   Deno.test(`at version ${protocol}, partial attempts under any limits apply each operation once`, () =>
     withCluster(protocol, (open) =>
       fc.assert(
-        fc.asyncProperty(
+        fc.property(
           items,
           fc.array(fc.record({ limit, runCount }), { minLength: 2, maxLength: 3 }),
           async (items, attempts) => {
@@ -206,7 +206,7 @@ for (const protocol of [19, 20]) {
 Deno.test("a whole attempt of release 0.6.0 is repeated under no limit", () =>
   withCluster(19, (open) =>
     fc.assert(
-      fc.asyncProperty(items, limit, limit, limit, async (items, first, second, third) => {
+      fc.property(items, limit, limit, limit, async (items, first, second, third) => {
         const batch = await RetriedBatch.create(open, items);
         await batch.sendToOldNode({ limit: first });
         await batch.check({ limit: second });
@@ -219,7 +219,7 @@ Deno.test("a whole attempt of release 0.6.0 is repeated under no limit", () =>
 Deno.test("a partial attempt of release 0.6.0 is completed under its limit", () =>
   withCluster(19, (open) =>
     fc.assert(
-      fc.asyncProperty(items, limit, runCount, async (items, limit, runCount) => {
+      fc.property(items, limit, runCount, async (items, limit, runCount) => {
         const batch = await RetriedBatch.create(open, items);
         await batch.sendToOldNode({ limit, runCount });
         const statuses = await batch.check({ limit });

@@ -255,7 +255,7 @@ Deno.test("applyMeta() keeps the last thousand events, numbered without gaps", (
   );
 });
 
-Deno.test("No id is given twice and no two members share a name, whatever is applied", () => {
+Deno.test("No id is given twice and no two members share a name, whatever is applied", async () => {
   const nodeId = fc.integer({ min: 1, max: 8 });
   const who = fc.record({
     name: fc.constantFrom("n1", "n2", "x", "y"),
@@ -272,7 +272,7 @@ Deno.test("No id is given twice and no two members share a name, whatever is app
     nodeId.map((nodeId): MetaCommand => ({ kind: "remove", nodeId, reason: "" })),
     nodeId.map((nodeId): MetaCommand => ({ kind: "promote", nodeId, reason: "" })),
   );
-  fc.assert(fc.property(fc.array(command, { maxLength: 30 }), (commands) => {
+  await fc.assert(fc.property(fc.array(command, { maxLength: 30 }), (commands) => {
     let state = made;
     const owners = new Map(state.members.map(({ nodeId, name }) => [nodeId, name]));
     for (const command of commands) {

@@ -60,9 +60,9 @@ Deno.test("withPlacementChange() begins with all shards on all data nodes, and l
   deepEqual([placed.replicaCount, placed.epoch, stepOf(placed)], [2, 0, 2]);
 });
 
-Deno.test("withPlacementChange() keeps each holder and the floor until the last move is done", () => {
+Deno.test("withPlacementChange() keeps each holder and the floor until the last move is done", async () => {
   const wishes = fc.array(fc.subarray(all, { minLength: 1 }), { minLength: 1 });
-  fc.assert(fc.property(wishes, (moves) => {
+  await fc.assert(fc.property(wishes, (moves) => {
     let state = placed;
     const named = new Set([1, 2]);
     for (const nodes of moves) {

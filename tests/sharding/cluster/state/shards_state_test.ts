@@ -36,9 +36,9 @@ function claimed(state: ShardsState, job: ReturnType<typeof planSplit>): ShardsS
   return changed(begun, { step: "claim", epoch: begun.epoch, founders });
 }
 
-Deno.test("Any splits and merges leave each key one shard, and use no number twice", () => {
+Deno.test("Any splits and merges leave each key one shard, and use no number twice", async () => {
   const step = fc.record({ isSplit: fc.boolean(), place: fc.nat(), key: fc.string() });
-  fc.assert(fc.property(fc.array(step, { maxLength: 25 }), (steps) => {
+  await fc.assert(fc.property(fc.array(step, { maxLength: 25 }), (steps) => {
     let state = first;
     const used = new Set(idsOf(first.current));
     for (const { isSplit, place, key } of steps) {

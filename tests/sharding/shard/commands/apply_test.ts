@@ -173,8 +173,8 @@ function comparable(result: CommandResult): CommandResult {
   return result.outcome === "invalid" ? { ...result, reason: "" } : result;
 }
 
-Deno.test("Applier.apply() does what the model of all commands does", () => {
-  fc.assert(
+Deno.test("Applier.apply() does what the model of all commands does", async () => {
+  await fc.assert(
     fc.property(entries, (given) => {
       const store = new AppliedStore();
       const model = new CommandModel();
@@ -208,8 +208,8 @@ Deno.test("Applier.apply() does what the model of all commands does", () => {
   );
 });
 
-Deno.test("Applier.apply() comes to the same on every replica, and names each change once", () => {
-  fc.assert(
+Deno.test("Applier.apply() comes to the same on every replica, and names each change once", async () => {
+  await fc.assert(
     fc.property(entries, (given) => {
       const left = new AppliedStore();
       const right = new AppliedStore();
@@ -241,9 +241,9 @@ Deno.test("Applier.apply() comes to the same on every replica, and names each ch
   );
 });
 
-Deno.test("Applier.apply() survives damage", () => {
+Deno.test("Applier.apply() survives damage", async () => {
   const written = entries.map(([{ drafts }]) => buildEntry({ base: 1 }, drafts));
-  survivesDamage(written, (bytes) => {
+  await survivesDamage(written, (bytes) => {
     new Applier(new ModelStore()).apply(bytes, { base: 1, horizons: noHorizons });
   });
 });
@@ -290,8 +290,8 @@ function keptCommand(
   }
 }
 
-Deno.test("Applier.apply() comes to the same where VACUUM has been and where it has not", () => {
-  fc.assert(
+Deno.test("Applier.apply() comes to the same where VACUUM has been and where it has not", async () => {
+  await fc.assert(
     fc.property(keptSteps, fc.array(fc.nat(20)), (steps, lags) => {
       const kept = new AppliedStore();
       const vacuumed = new AppliedStore();

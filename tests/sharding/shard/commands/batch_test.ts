@@ -101,9 +101,9 @@ function assertSameEffects(commands: readonly Command[], setup: readonly Command
   deepEqual(batched, single);
 }
 
-Deno.test("A batch command has the results, versions, writers, events and counts of single commands", () => {
+Deno.test("A batch command has the results, versions, writers, events and counts of single commands", async () => {
   const commands = fc.array(command(someKey).filter(isBatchable), { minLength: 1, maxLength: 12 });
-  fc.assert(fc.property(commands, (given) => assertSameEffects(given)));
+  await fc.assert(fc.property(commands, (given) => assertSameEffects(given)));
   const claim = (key: string): Command => putJson(key, { name: "x" });
   assertSameEffects(
     [claim("u/a"), claim("u/b"), { kind: "delete", key: "u/a" }, claim("u/b")],
@@ -120,10 +120,10 @@ Deno.test("A batch command writes one record, and the next command takes the nex
   equal(shard.contents.filter(({ key }) => key[0] === "r").length, 1);
 });
 
-Deno.test("Attempts that divide a batch in any way apply each operation once", () => {
+Deno.test("Attempts that divide a batch in any way apply each operation once", async () => {
   const commands = [add("a"), add("b"), get("a"), add("a"), add("b"), add("a")];
   const form = fc.constantFrom("together" as const, "alone" as const);
-  fc.assert(fc.property(fc.array(fc.tuple(form, fc.nat(5), fc.nat(3))), (attempts) => {
+  await fc.assert(fc.property(fc.array(fc.tuple(form, fc.nat(5), fc.nat(3))), (attempts) => {
     const shard = new Shard();
     const known: (AppliedResult | undefined)[] = [];
     for (const [form, from, more] of [...attempts, ["together", 0, 5] as const]) {

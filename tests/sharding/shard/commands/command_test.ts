@@ -414,10 +414,10 @@ const anyCommand = fc.oneof(
   { weight: 1, arbitrary: upkeepCommand(anyKey) },
 );
 
-Deno.test("decodeCommand() gives back every command, wherever it stands in a buffer", () => {
+Deno.test("decodeCommand() gives back every command, wherever it stands in a buffer", async () => {
   const writer = fc.constantFrom("", "node1/admin", "n/l\xc3\xb6we");
   const request = fc.option(requestIdentity, { nil: undefined });
-  fc.assert(
+  await fc.assert(
     fc.property(anyCommand, request, writer, fc.nat(9), (given, identity, name, offset) => {
       const bytes = encoded(given, { request: identity, writer: name });
       const buffer = new Uint8Array(bytes.length + 20).fill(0xee);
@@ -539,11 +539,11 @@ for (const { name, bytes } of later) {
   });
 }
 
-Deno.test("decodeCommand() survives damage", () => {
+Deno.test("decodeCommand() survives damage", async () => {
   const written = fc.tuple(anyCommand, fc.option(requestIdentity, { nil: undefined })).map((
     [given, request],
   ) => encoded(given, { request, writer: "w" }));
-  survivesDamage(written, (bytes) => void decoded(bytes));
+  await survivesDamage(written, (bytes) => void decoded(bytes));
 });
 
 Deno.test("refusalOf() has nothing against commands without limits", () => {
@@ -551,19 +551,19 @@ Deno.test("refusalOf() has nothing against commands without limits", () => {
   equal(refusalOf({ kind: "delete_range", range: {}, keyCountMax: 1 }, 0), undefined);
 });
 
-Deno.test("footprint() is the same for a command as asked and as read from the log", () => {
-  fc.assert(fc.property(anyCommand, (given) => {
+Deno.test("footprint() is the same for a command as asked and as read from the log", async () => {
+  await fc.assert(fc.property(anyCommand, (given) => {
     const asked = plain(footprint(given), "");
     deepEqual(plain(footprint(decoded(encoded(given)).command), ""), asked);
   }));
 });
 
-Deno.test("footprint() names every key that applying reads and writes, for every kind", () => {
+Deno.test("footprint() names every key that applying reads and writes, for every kind", async () => {
   const some = fc.oneof(
     { weight: 4, arbitrary: command(someKey) },
     { weight: 1, arbitrary: upkeepCommand(someKey) },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(some, { minLength: 1, maxLength: 15 }), (given) => {
       const store = new RecordingStore();
       const applied = new AppliedStore(store);

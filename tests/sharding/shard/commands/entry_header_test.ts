@@ -21,8 +21,8 @@ Deno.test("writeEntryHeader() writes format 1", () => {
   deepEqual([...target], want);
 });
 
-Deno.test("readEntryHeader() gives back what was written at any place, and writes nothing else", () => {
-  fc.assert(fc.property(header, fc.nat(7), (given, position) => {
+Deno.test("readEntryHeader() gives back what was written at any place, and writes nothing else", async () => {
+  await fc.assert(fc.property(header, fc.nat(7), (given, position) => {
     const target = new Uint8Array(position + entryHeaderSizeBytes + 3).fill(0xaa);
     writeEntryHeader(target, position, given);
     deepEqual(readEntryHeader(target.subarray(position)), given);
@@ -37,13 +37,13 @@ Deno.test("readEntryHeader() refuses what is short or of another format", () => 
   throws(() => readEntryHeader(later), { code: "unsupported_format" });
 });
 
-Deno.test("readEntryHeader() survives damage", () => {
+Deno.test("readEntryHeader() survives damage", async () => {
   const written = header.map((given) => {
     const target = new Uint8Array(entryHeaderSizeBytes);
     writeEntryHeader(target, 0, given);
     return target;
   });
-  survivesDamage(written, (bytes) => {
+  await survivesDamage(written, (bytes) => {
     readEntryHeader(bytes);
   });
 });

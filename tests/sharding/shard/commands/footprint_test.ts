@@ -121,22 +121,24 @@ Deno.test("probe() reads the old value of a linked key only if applying will", (
   deepEqual(readBy(put, settingsOf(1, { kind: "both" })), [record, marker].sort());
 });
 
-Deno.test("probe() reads everything that applying will read", () => {
-  fc.assert(fc.property(fc.array(command(someKey), { minLength: 1, maxLength: 12 }), (given) => {
-    const store = new RecordingStore();
-    const applied = new AppliedStore(store);
-    given.forEach((one, index) => {
-      store.seen.length = 0;
-      const touched = footprint(one);
-      if (touched.past !== undefined && touched.past.version > index) return;
-      probe(touched, { request: undefined, store, version: index });
-      // The walk over a key's versions has read whatever applying finds of it.
-      const probed = new Set(store.seen.map((seen) => seen.replace(/\.\.$/, "")));
-      store.seen.length = 0;
-      applied.run(index + 1, one);
-      for (const seen of store.seen) equal(probed.has(seen), true, seen);
-    });
-  }));
+Deno.test("probe() reads everything that applying will read", async () => {
+  await fc.assert(
+    fc.property(fc.array(command(someKey), { minLength: 1, maxLength: 12 }), (given) => {
+      const store = new RecordingStore();
+      const applied = new AppliedStore(store);
+      given.forEach((one, index) => {
+        store.seen.length = 0;
+        const touched = footprint(one);
+        if (touched.past !== undefined && touched.past.version > index) return;
+        probe(touched, { request: undefined, store, version: index });
+        // The walk over a key's versions has read whatever applying finds of it.
+        const probed = new Set(store.seen.map((seen) => seen.replace(/\.\.$/, "")));
+        store.seen.length = 0;
+        applied.run(index + 1, one);
+        for (const seen of store.seen) equal(probed.has(seen), true, seen);
+      });
+    }),
+  );
 });
 
 Deno.test("probe() refuses a command that would meet a value of a later version", () => {

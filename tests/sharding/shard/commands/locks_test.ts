@@ -70,8 +70,8 @@ Deno.test("Locks.isWritten() knows the stamped key of a commit whose version is 
   equal(locks.isBlocked({ reads: [], writes: [later] }, held.name), false);
 });
 
-Deno.test("Locks.isBlocked() says for whom a command has to wait, before and after a restart", () => {
-  fc.assert(
+Deno.test("Locks.isBlocked() says for whom a command has to wait, before and after a restart", async () => {
+  await fc.assert(
     fc.property(fc.array(touched, { maxLength: 3 }), touched, (held, asked) => {
       const store = new ModelStore();
       const locks = new Locks();

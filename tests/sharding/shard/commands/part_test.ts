@@ -28,8 +28,8 @@ const anyTransaction = command(fewKeys)
 
 const shardOf = (key: string) => key.charCodeAt(0) % 3;
 
-Deno.test("A transaction that is cut, run in parts and joined answers as the whole does", () => {
-  fc.assert(
+Deno.test("A transaction that is cut, run in parts and joined answers as the whole does", async () => {
+  await fc.assert(
     fc.property(anyTransaction, fc.array(fewKeys, { maxLength: 4 }), (given, present) => {
       const whole = new AppliedStore();
       for (const [at, key] of present.entries()) whole.run(at + 1, putText(key, "1"));

@@ -25,13 +25,13 @@ const samples = [
   ...[256, 257, 512, 513].map((length) => Array.from({ length }, (_, at) => at)),
 ];
 
-Deno.test("jsonOfV8() reads what V8 writes of JSON", () => {
+Deno.test("jsonOfV8() reads what V8 writes of JSON", async () => {
   const check = (value: unknown) => equal(jsonOfV8(serialize(value)), JSON.stringify(value));
   samples.forEach(check);
-  fc.assert(fc.property(values, check));
+  await fc.assert(fc.property(values, check));
 });
 
-Deno.test("v8OfJson() writes what V8 reads, also that of Node 20", () => {
+Deno.test("v8OfJson() writes what V8 reads, also that of Node 20", async () => {
   const check = (value: unknown) => {
     const bytes = v8OfJson(value);
     deepEqual(deserialize(bytes), value);
@@ -39,7 +39,7 @@ Deno.test("v8OfJson() writes what V8 reads, also that of Node 20", () => {
     equal(bytes[1], 15);
   };
   samples.forEach(check);
-  fc.assert(fc.property(values, check));
+  await fc.assert(fc.property(values, check));
   equal(jsonOfV8(v8OfJson(-0)), "0");
 });
 
@@ -105,7 +105,7 @@ Deno.test("fieldsOfV8() reads what JSON would change, as Node and as Deno KV wri
   for (const bytes of [serialize(value), plain.releaseBuffer()]) equal(fieldsOfV8(bytes), wanted);
 });
 
-Deno.test("fieldsOfV8() reads JSON as jsonOfV8() does, and makes JSON or nothing of damaged bytes", () => {
+Deno.test("fieldsOfV8() reads JSON as jsonOfV8() does, and makes JSON or nothing of damaged bytes", async () => {
   const changes = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 3 });
   const property = fc.property(values, changes, (value, changes) => {
     equal(fieldsOfV8(serialize(value)), JSON.stringify(value));
@@ -113,11 +113,11 @@ Deno.test("fieldsOfV8() reads JSON as jsonOfV8() does, and makes JSON or nothing
     for (const [at, byte] of changes) bytes[at % bytes.length] = byte;
     JSON.parse(fieldsOfV8(bytes) ?? "0");
   });
-  fc.assert(property, { numRuns: 1_000 });
+  await fc.assert(property, { numRuns: 1_000 });
   equal(fieldsOfV8(latin1Bytes(`\xff\x0f${"'".repeat(100_000)}`)), undefined);
 });
 
-Deno.test("jsonOfV8() makes JSON or nothing of damaged bytes", () => {
+Deno.test("jsonOfV8() makes JSON or nothing of damaged bytes", async () => {
   const tags = fc.constantFrom(...latin1Bytes('\0\x010TFIUN"co{A$a@^'));
   const changes = fc.array(fc.tuple(fc.nat(), fc.oneof(tags, fc.nat(255))), { maxLength: 3 });
   const property = fc.property(values, changes, (value, changes) => {
@@ -126,14 +126,14 @@ Deno.test("jsonOfV8() makes JSON or nothing of damaged bytes", () => {
     const json = jsonOfV8(bytes);
     if (json !== undefined) JSON.parse(json);
   });
-  fc.assert(property, { numRuns: 2_000 });
+  await fc.assert(property, { numRuns: 2_000 });
 });
 
-Deno.test("fieldsOfV8InSteps() agrees with fieldsOfV8(), also on corrupt and deeply nested values", () => {
+Deno.test("fieldsOfV8InSteps() agrees with fieldsOfV8(), also on corrupt and deeply nested values", async () => {
   const check = (bytes: Uint8Array) =>
     equal(finishSteps(fieldsOfV8InSteps(bytes, 1)), fieldsOfV8(bytes));
   for (const value of samples) check(serialize(value));
-  fc.assert(fc.property(values, (value) => check(serialize(value))));
+  await fc.assert(fc.property(values, (value) => check(serialize(value))));
   for (let nested of [1, [], {}] as unknown[]) {
     for (let depth = 0; depth < jsonDepthMax + 3; depth++) {
       check(serialize(nested = depth % 2 === 0 ? [nested] : { nested }));

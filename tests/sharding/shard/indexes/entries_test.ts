@@ -28,9 +28,9 @@ const value = fc.oneof(
   bytes,
 );
 
-Deno.test("Entries are in the order of their values, then of their keys", () => {
+Deno.test("Entries are in the order of their values, then of their keys", async () => {
   const row = fc.tuple(value, value, bytes);
-  fc.assert(
+  await fc.assert(
     fc.property(row, row, (left, right) => {
       const [one, other] = [left, right].map(([first, second, key]) =>
         `${start}${encodeFieldValue(first)}${encodeFieldValue(second)}\0${key}`

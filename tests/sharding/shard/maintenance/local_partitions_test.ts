@@ -30,7 +30,7 @@ Deno.test("partitionsOf() finds each partition that has a key, among other keys"
   const rest = fc.tuple(start, fc.constantFrom("", "/", "/a", "T", "1", "\xff"))
     .map((parts) => parts.join(""));
   return fc.assert(
-    fc.asyncProperty(fc.constantFrom(...partitionUnits), fc.array(rest), async (unit, rests) => {
+    fc.property(fc.constantFrom(...partitionUnits), fc.array(rest), async (unit, rests) => {
       await walk(unit, rests);
     }),
   );

@@ -72,8 +72,8 @@ Deno.test("ChangeRecordBuilder writes format 1", () => {
   );
 });
 
-Deno.test("decodeChangeRecord() gives back every commit", () => {
-  fc.assert(fc.property(commits, (given) => {
+Deno.test("decodeChangeRecord() gives back every commit", async () => {
+  await fc.assert(fc.property(commits, (given) => {
     const records = build(given);
     equal(records.length, 1);
     deepEqual(decodeChangeRecord(records[0].bytes), given);
@@ -121,8 +121,8 @@ Deno.test("ChangeRecordBuilder refuses versions that do not rise and commits cut
   throws(() => builder.begin(5, { writer: "", changeCount: 1 }), expectedInvariant());
 });
 
-Deno.test("changeTreeKey() orders records as their versions", () => {
-  fc.assert(fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (left, right) => {
+Deno.test("changeTreeKey() orders records as their versions", async () => {
+  await fc.assert(fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (left, right) => {
     equal(changeTreeKey(left) < changeTreeKey(right), left < right);
   }));
 });
@@ -135,8 +135,8 @@ Deno.test("decodeChangeRecord() refuses another format and kinds that are not kn
   throws(() => decodeChangeRecord(record.bytes), later);
 });
 
-Deno.test("decodeChangeRecord() survives damage", () => {
-  survivesDamage(commits.map((given) => build(given)[0].bytes), (bytes) => {
+Deno.test("decodeChangeRecord() survives damage", async () => {
+  await survivesDamage(commits.map((given) => build(given)[0].bytes), (bytes) => {
     decodeChangeRecord(bytes);
   });
 });

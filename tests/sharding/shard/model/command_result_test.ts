@@ -40,8 +40,8 @@ for (const { result, bytes } of golden) {
   });
 }
 
-Deno.test("decodeResult() gives back every result, reads included", () => {
-  fc.assert(fc.property(rememberedResult, (result) => {
+Deno.test("decodeResult() gives back every result, reads included", async () => {
+  await fc.assert(fc.property(rememberedResult, (result) => {
     deepEqual(decodeResult(new ByteReader(encoded(result))), result);
   }));
 });
@@ -56,8 +56,8 @@ Deno.test("decodeResult() refuses outcomes that are not known and bytes behind t
   }
 });
 
-Deno.test("decodeResult() survives damage", () => {
-  survivesDamage(rememberedResult.map(encoded), (bytes) => {
+Deno.test("decodeResult() survives damage", async () => {
+  await survivesDamage(rememberedResult.map(encoded), (bytes) => {
     decodeResult(new ByteReader(bytes));
   });
 });

@@ -19,15 +19,15 @@ Deno.test("expiryTreeKey() is the tag, the due big-endian and the user key", () 
   equal(expiryTreeKey(2 ** 32 - 1, ""), "e\x00\x00\x00\x00\xff\xff\xff\xff");
 });
 
-Deno.test("parseExpiryKey() gives back what is due when", () => {
-  fc.assert(fc.property(fc.maxSafeNat(), anyKey, (due, key) => {
+Deno.test("parseExpiryKey() gives back what is due when", async () => {
+  await fc.assert(fc.property(fc.maxSafeNat(), anyKey, (due, key) => {
     deepEqual(parseExpiryKey(expiryTreeKey(due, key)), { due, key });
   }));
 });
 
-Deno.test("expiryTreeKey() sorts by due before it sorts by key", () => {
+Deno.test("expiryTreeKey() sorts by due before it sorts by key", async () => {
   const due = fc.oneof(fc.maxSafeNat(), fc.integer({ min: 2 ** 32 - 2, max: 2 ** 32 + 2 }));
-  fc.assert(fc.property(due, due, anyKey, anyKey, (left, right, one, other) => {
+  await fc.assert(fc.property(due, due, anyKey, anyKey, (left, right, one, other) => {
     const isBefore = left === right ? one < other : left < right;
     equal(expiryTreeKey(left, one) < expiryTreeKey(right, other), isBefore);
   }));

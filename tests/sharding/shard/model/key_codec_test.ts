@@ -53,10 +53,10 @@ Deno.test("prefixRange() ends where the last byte that can rise has risen", () =
   deepEqual(prefixRange(""), { start: "" });
 });
 
-Deno.test("prefixRange() holds exactly the keys that begin with the prefix", () => {
+Deno.test("prefixRange() holds exactly the keys that begin with the prefix", async () => {
   const byte = fc.constantFrom("\x00", "a", "b", "\xfe", "\xff");
   const key = fc.oneof(fc.array(byte, { maxLength: 4 }).map((bytes) => bytes.join("")), anyKey);
-  fc.assert(fc.property(key, key, (prefix, one) => {
+  await fc.assert(fc.property(key, key, (prefix, one) => {
     const { start = "", end } = prefixRange(prefix);
     equal(one >= start && (end === undefined || one < end), one.startsWith(prefix));
   }));
@@ -68,11 +68,11 @@ Deno.test("treeRange() covers the user keys and no other space", () => {
   deepEqual(treeRange({ start: "", end: "" }), { start: "k", end: "k" });
 });
 
-Deno.test("treeRange() cuts bounds longer than any key without moving a key over them", () => {
+Deno.test("treeRange() cuts bounds longer than any key without moving a key over them", async () => {
   const long = fc.tuple(fc.constantFrom("a", "b"), fc.integer({ min: 2_040, max: 2_060 })).map((
     [character, length],
   ) => "a".repeat(length - 1) + character);
-  fc.assert(fc.property(long, long, (bound, text) => {
+  await fc.assert(fc.property(long, long, (bound, text) => {
     const key = text.slice(0, 2_048);
     const { start, end } = treeRange({ start: bound, end: bound });
     equal(`k${key}` >= start, key >= bound);
@@ -81,10 +81,10 @@ Deno.test("treeRange() cuts bounds longer than any key without moving a key over
   }));
 });
 
-Deno.test("versionCharacters() compares as versions do", () => {
+Deno.test("versionCharacters() compares as versions do", async () => {
   equal(versionCharacters(0x0102_0304_0506), "\0\0\x01\x02\x03\x04\x05\x06");
   const version = fc.oneof(fc.maxSafeNat(), fc.integer({ min: 2 ** 32 - 2, max: 2 ** 32 + 2 }));
-  fc.assert(fc.property(version, version, (left, right) => {
+  await fc.assert(fc.property(version, version, (left, right) => {
     equal(versionCharacters(left) < versionCharacters(right), left < right);
   }));
 });

@@ -96,13 +96,13 @@ Deno.test("changedNumber() does what Deno's own database does", () => {
   }
 });
 
-Deno.test("changedNumber() reads and writes numbers as V8 does", () => {
+Deno.test("changedNumber() reads and writes numbers as V8 does", async () => {
   const anyNumber = fc.oneof(fc.integer(), fc.double(), fc.constantFrom(2 ** 32 - 1, 2 ** 31, -0));
-  fc.assert(fc.property(anyNumber, anyNumber, (before, operand) => {
+  await fc.assert(fc.property(anyNumber, anyNumber, (before, operand) => {
     deepEqual(run({ op: "sum", before, operand, want: 0 }), before + operand);
   }));
   const anyBigInt = fc.bigInt({ min: -(2n ** 200n), max: 2n ** 200n });
-  fc.assert(fc.property(anyBigInt, anyBigInt, (before, operand) => {
+  await fc.assert(fc.property(anyBigInt, anyBigInt, (before, operand) => {
     deepEqual(run({ op: "sum", before, operand, want: 0 }), before + operand);
   }));
 });
@@ -113,7 +113,7 @@ Deno.test("changedNumber() writes one NaN, whatever the processor", () => {
   equal(typeof sum === "string" ? sum : sum.bytes.toHex(), "ff0f4e000000000000f87f");
 });
 
-Deno.test("changedNumber() takes no other bytes for a number", () => {
+Deno.test("changedNumber() takes no other bytes for a number", async () => {
   const any = fc.record({
     bytes: fc.oneof(
       fc.uint8Array({ maxLength: 12 }),
@@ -121,7 +121,7 @@ Deno.test("changedNumber() takes no other bytes for a number", () => {
     ),
     contentType: fc.constantFrom(contentTypeU64, contentTypeV8),
   });
-  fc.assert(fc.property(any, any, (current, operand) => {
+  await fc.assert(fc.property(any, any, (current, operand) => {
     changedNumber("sum", { operand, current, bounds: { lowest: operand.bytes } });
   }));
 });

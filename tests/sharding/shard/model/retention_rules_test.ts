@@ -101,7 +101,7 @@ Deno.test("withAdvancedRules() moves rules on and never back, and leaves others 
   deepEqual(shown(again), ["ka 7 retired", "kb 0", "kc 5"]);
 });
 
-Deno.test("The horizon of no key ever falls, whatever becomes of rules inside one another", () => {
+Deno.test("The horizon of no key ever falls, whatever becomes of rules inside one another", async () => {
   const prefix = fc.constantFrom("ka", "kab", "kabc", "kb", "k\xff");
   const step = fc.record({
     action: fc.constantFrom("set", "count", "remove", "advance", "watermark", "spend"),
@@ -109,7 +109,7 @@ Deno.test("The horizon of no key ever falls, whatever becomes of rules inside on
     by: fc.integer({ min: 1, max: 20 }),
   });
   const keys = ["k", "ka", "kab", "kabc", "kabcd", "kac", "kb", "kbb", "kz", "k\xff", "k\xff\xff"];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       let horizons = at(1);
       for (const { action, prefix, by } of steps) {
@@ -134,14 +134,19 @@ Deno.test("The horizon of no key ever falls, whatever becomes of rules inside on
   );
 });
 
-Deno.test("Rules that were taken back are gone once everything has moved far enough", () => {
+Deno.test("Rules that were taken back are gone once everything has moved far enough", async () => {
   const prefix = fc.constantFrom("ka", "kab", "kabc", "kb");
-  fc.assert(fc.property(fc.array(fc.tuple(prefix, fc.nat(50)), { maxLength: 10 }), (given) => {
-    let horizons = at(1);
-    for (const [name, version] of given) {
-      horizons = withAdvancedRules(withRules(horizons, [name, week]), [{ prefix: name, version }]);
-    }
-    for (const [name] of given) horizons = withoutRule(horizons, name) ?? horizons;
-    deepEqual(shown(withoutSpentRules({ ...horizons, userVersion: 50 })), []);
-  }));
+  await fc.assert(
+    fc.property(fc.array(fc.tuple(prefix, fc.nat(50)), { maxLength: 10 }), (given) => {
+      let horizons = at(1);
+      for (const [name, version] of given) {
+        horizons = withAdvancedRules(withRules(horizons, [name, week]), [{
+          prefix: name,
+          version,
+        }]);
+      }
+      for (const [name] of given) horizons = withoutRule(horizons, name) ?? horizons;
+      deepEqual(shown(withoutSpentRules({ ...horizons, userVersion: 50 })), []);
+    }),
+  );
 });

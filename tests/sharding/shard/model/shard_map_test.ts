@@ -52,25 +52,27 @@ const anyRule: fc.Arbitrary<PartitionKeyRule> = fc.oneof(
 );
 const anyKey = fc.string({ unit: fc.constantFrom(..."ab/{}\xff"), minLength: 1, maxLength: 10 });
 
-Deno.test("ShardMap divides all hashes without a gap, and each key has one shard", () => {
-  fc.assert(fc.property(fc.integer({ min: 1, max: 64 }), anyKey, anyRule, (count, key, rule) => {
-    const map = new ShardMap(count, rule);
-    let end = 0;
-    for (let shard = 0; shard < count; shard++) {
-      const hashes = map.hashesOf(shard);
-      equal(hashes.start, end);
-      ok(hashes.end > hashes.start);
-      end = hashes.end;
-    }
-    equal(end, 2 ** 32);
-    const { start, end: after } = map.hashesOf(map.shardOf(key));
-    const hash = hashOf(partitionKeyOf(key, rule));
-    if (count > 1) ok(start <= hash && hash < after);
-  }));
+Deno.test("ShardMap divides all hashes without a gap, and each key has one shard", async () => {
+  await fc.assert(
+    fc.property(fc.integer({ min: 1, max: 64 }), anyKey, anyRule, (count, key, rule) => {
+      const map = new ShardMap(count, rule);
+      let end = 0;
+      for (let shard = 0; shard < count; shard++) {
+        const hashes = map.hashesOf(shard);
+        equal(hashes.start, end);
+        ok(hashes.end > hashes.start);
+        end = hashes.end;
+      }
+      equal(end, 2 ** 32);
+      const { start, end: after } = map.hashesOf(map.shardOf(key));
+      const hash = hashOf(partitionKeyOf(key, rule));
+      if (count > 1) ok(start <= hash && hash < after);
+    }),
+  );
 });
 
-Deno.test("ShardMap.onlyShardOf() names a shard only if all keys of the range are there", () => {
-  fc.assert(
+Deno.test("ShardMap.onlyShardOf() names a shard only if all keys of the range are there", async () => {
+  await fc.assert(
     fc.property(
       anyRule,
       fc.array(anyKey, { minLength: 1, maxLength: 20 }),

@@ -86,8 +86,8 @@ const writer = fc.oneof(
   fc.integer({ min: 120, max: 140 }).map((length) => "w".repeat(length)),
 );
 
-Deno.test("decodeValue() and its siblings give back what was put", () => {
-  fc.assert(fc.property(livingValue, writer, fc.maxSafeNat(), (value, name, version) => {
+Deno.test("decodeValue() and its siblings give back what was put", async () => {
+  await fc.assert(fc.property(livingValue, writer, fc.maxSafeNat(), (value, name, version) => {
     const out = new ByteWriter();
     out.u8(0xee);
     encodeValue(out, value, name);
@@ -161,13 +161,13 @@ Deno.test("decodeTombstone() refuses causes of later versions", () => {
   }
 });
 
-Deno.test("decodeValue() survives damage", () => {
+Deno.test("decodeValue() survives damage", async () => {
   const written = fc.tuple(livingValue, writer).map(([value, name]) => {
     const out = new ByteWriter();
     encodeValue(out, value, name);
     return out.copy();
   });
-  survivesDamage(written, (bytes) => {
+  await survivesDamage(written, (bytes) => {
     decodeValue(bytes, 1);
     valueWriter(bytes, 0, bytes.length);
   });

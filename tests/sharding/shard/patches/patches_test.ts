@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import jsonPatch, { type Operation } from "npm:fast-json-patch@3.1.3";
+import jsonPatch, { type Operation } from "npm:fast-json-patch@3.2.2";
 import { evaluateEdit, type Patch } from "../../../../sharding/shard/commands/edit.ts";
 import { isInvalidJson } from "../../../../sharding/shard/documents/fields.ts";
 import { decodeValue, encodeValue } from "../../../../sharding/shard/model/value.ts";

@@ -178,7 +178,7 @@ Deno.test("readHistory() shows the same where VACUUM has been and where it has n
     by: fc.nat(6),
   });
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {
+    fc.property(fc.array(step, { maxLength: 30 }), async (steps) => {
       const kept = new AppliedStore();
       const vacuumed = new AppliedStore();
       for (const [index, { action, by }] of steps.entries()) {

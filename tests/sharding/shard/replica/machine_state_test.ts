@@ -34,12 +34,12 @@ Deno.test("encodeMachineState() writes format 3, and format 4 in a cluster that 
   deepEqual([...restored], [4, 2, 1, 0, 0, 0, 0, 0, 0, 1, 7, ...none, 9, ...none]);
 });
 
-Deno.test("decodeMachineState() gives back the state, that of format 2, and that of an empty replica", () => {
+Deno.test("decodeMachineState() gives back the state, that of format 2, and that of an empty replica", async () => {
   const empty = { windowEnd: 0, abandoned: undefined, following: nothingFollowed };
   deepEqual(decodeMachineState(new Uint8Array(0)), empty);
   const older = Uint8Array.of(2, 2, 1, 0, 0, 0, 0, 0, 0, 2, 0x65, 0xff);
   deepEqual(decodeMachineState(older), { windowEnd: 258, ...nothingMore });
-  fc.assert(fc.property(machineState, (given) => {
+  await fc.assert(fc.property(machineState, (given) => {
     deepEqual(decodeMachineState(encodeMachineState(given)), given);
   }));
 });
@@ -51,8 +51,8 @@ Deno.test("decodeMachineState() refuses another format, a cut and bytes behind t
   }
 });
 
-Deno.test("decodeMachineState() survives damage", () => {
-  survivesDamage(
+Deno.test("decodeMachineState() survives damage", async () => {
+  await survivesDamage(
     machineState.map(encodeMachineState),
     (bytes) => void decodeMachineState(bytes),
   );

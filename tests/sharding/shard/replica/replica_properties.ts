@@ -22,49 +22,51 @@ const holder = { kind: "read", owner: "test" } as const;
 const put = putText("a", "1");
 
 /** Replica.watermark never falls, passes no hold and keeps the newest readable. */
-export function watermarkKeepsPromises(): void {
+export async function watermarkKeepsPromises(): Promise<void> {
   const step = fc.record({
     jump: fc.integer({ min: -2_000_000, max: 2_000_000 }),
     action: fc.constantFrom("apply", "pipeline", "hold", "release", "restart"),
   });
-  fc.assert(fc.property(fc.array(step, { maxLength: 40 }), fc.nat(1_000), (steps, retentionMs) => {
-    const clock = new SetClock();
-    let driven = new DrivenReplica(clock, undefined, { retentionMs });
-    let holds: { version: number; release(): void }[] = [];
-    let watermark = 0;
-    for (const { jump, action } of steps) {
-      clock.micros += jump;
-      if (action === "apply") driven.apply(driven.seal(putText("a", "1")));
-      if (action === "pipeline") {
-        // The next entry is sealed before the one in front of it is applied.
-        const first = driven.seal(putText("a", "1"));
-        const second = driven.seal(putText("a", "2"));
-        driven.apply(first);
-        driven.apply(second);
+  await fc.assert(
+    fc.property(fc.array(step, { maxLength: 40 }), fc.nat(1_000), (steps, retentionMs) => {
+      const clock = new SetClock();
+      let driven = new DrivenReplica(clock, undefined, { retentionMs });
+      let holds: { version: number; release(): void }[] = [];
+      let watermark = 0;
+      for (const { jump, action } of steps) {
+        clock.micros += jump;
+        if (action === "apply") driven.apply(driven.seal(putText("a", "1")));
+        if (action === "pipeline") {
+          // The next entry is sealed before the one in front of it is applied.
+          const first = driven.seal(putText("a", "1"));
+          const second = driven.seal(putText("a", "2"));
+          driven.apply(first);
+          driven.apply(second);
+        }
+        if (action === "hold") holds.push(driven.replica.hold(holder));
+        if (action === "release") holds.shift()?.release();
+        if (action === "restart") {
+          holds = [];
+          driven = driven.restarted({ retentionMs });
+        }
+        const { userVersion } = driven.engine.applied.horizons;
+        equal(userVersion >= watermark, true);
+        watermark = userVersion;
+        equal(driven.replica.watermark <= driven.replica.lastVersion, true);
+        for (const { version } of holds) equal(driven.replica.watermark <= version, true);
       }
-      if (action === "hold") holds.push(driven.replica.hold(holder));
-      if (action === "release") holds.shift()?.release();
-      if (action === "restart") {
-        holds = [];
-        driven = driven.restarted({ retentionMs });
-      }
-      const { userVersion } = driven.engine.applied.horizons;
-      equal(userVersion >= watermark, true);
-      watermark = userVersion;
-      equal(driven.replica.watermark <= driven.replica.lastVersion, true);
-      for (const { version } of holds) equal(driven.replica.watermark <= version, true);
-    }
-  }));
+    }),
+  );
 }
 
 /** No commit comes at or below a version that was closed, and none closed is taken back. */
-export function closedStaysClosed(): void {
+export async function closedStaysClosed(): Promise<void> {
   const step = fc.record({
     jump: fc.oneof(fc.integer({ min: -500_000, max: 500_000 }), fc.constantFrom(0, 1)),
     action: fc.constantFrom("seal", "seal", "apply", "apply", "abandon", "restart", "look", "look"),
     keptCount: fc.nat(2),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 50 }), (steps) => {
       let driven = new DrivenReplica(new SetClock());
       let closed = 0;
@@ -122,8 +124,8 @@ const step = fc.record({
   term,
 });
 /** No horizon passes a held snapshot of keys that it is about, nor the newest version. */
-export function horizonsPassNoHold(): void {
-  fc.assert(
+export async function horizonsPassNoHold(): Promise<void> {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), fc.nat(3), (steps, retentionMs) => {
       const driven = new DrivenReplica(new SetClock(), undefined, { retentionMs });
       const { replica, engine } = driven;

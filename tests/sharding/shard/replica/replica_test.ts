@@ -186,9 +186,9 @@ Deno.test(
   horizonsPassNoHold,
 );
 
-Deno.test("Replica.apply() makes two replicas of the same entries equal", () => {
+Deno.test("Replica.apply() makes two replicas of the same entries equal", async () => {
   const batch = fc.array(command(someKey), { minLength: 1, maxLength: 5 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(batch, { maxLength: 8 }), fc.nat(8), (batches, restartAt) => {
       const clock = new SetClock();
       const leader = new DrivenReplica(clock);

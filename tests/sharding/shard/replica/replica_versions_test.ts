@@ -362,8 +362,8 @@ const steps: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant("restart" as const), member }) },
 );
 
-Deno.test("Whoever leads, versions rise, and nothing commits at or below what anybody has read", () => {
-  fc.assert(
+Deno.test("Whoever leads, versions rise, and nothing commits at or below what anybody has read", async () => {
+  await fc.assert(
     fc.property(fc.array(steps, { maxLength: 120, size: "max" }), (run) => {
       const three = new ThreeReplicas();
       three.run({ do: "lead", member: 0, keptCount: 0 });

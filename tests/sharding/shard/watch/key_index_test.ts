@@ -22,8 +22,8 @@ function found(index: WatchIndex<number>, wanted: string): number[] {
   return into.flatMap((watchers) => [...watchers]).sort((left, right) => left - right);
 }
 
-Deno.test("WatchIndex.find() finds whom a comparison with every range would, each once", () => {
-  fc.assert(fc.property(
+Deno.test("WatchIndex.find() finds whom a comparison with every range would, each once", async () => {
+  await fc.assert(fc.property(
     fc.array(fc.tuple(range, fc.boolean()), { maxLength: 12 }),
     fc.array(key, { minLength: 1, maxLength: 8 }),
     (given, keys) => {

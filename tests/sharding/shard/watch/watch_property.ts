@@ -131,7 +131,7 @@ const isOver = ({ batches }: Observed) => batches.at(-1)?.kind === "reset";
 /** Checks that every watch hears the whole history of its range, in order and in whole commits. */
 export async function everyWatchHearsItsHistory(runCount: number): Promise<void> {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 60 }), runSteps),
+    fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), runSteps),
     { numRuns: runCount },
   );
 }

@@ -70,7 +70,7 @@ class Cluster {
 // Guarantee: REQ-2
 Deno.test("attempts that are in flight while the version rises apply each operation once", () =>
   fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.constantFrom("", "a", "b"), { minLength: 2, maxLength: 6 }),
       fc.scheduler(),
       async (keys, scheduler) => {

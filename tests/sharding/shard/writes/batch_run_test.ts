@@ -132,7 +132,7 @@ Deno.test("BatchRun keeps the order of each key through delays and deferrals", a
     delay: fc.nat(40),
     fate: fc.constantFrom("applied", "applied", "applied", "applied", "deferred", "alone"),
   });
-  await fc.assert(fc.asyncProperty(fc.array(step, { minLength: 16 }), async (steps) => {
+  await fc.assert(fc.property(fc.array(step, { minLength: 16 }), async (steps) => {
     const applied: number[] = [];
     const queues = new Map<string, Promise<unknown>>();
     const delay = async (index: number): Promise<void> => {
