@@ -60,20 +60,17 @@ function copyWorkingTree(folder: string): void {
 
 /** Makes the tests of a release import the versions of packages that they were written for, and locks those. */
 function addPackages(folder: string, { revision }: Release, paths: readonly string[]): void {
-  const map = git("show", `${revision}:${project.importMap}`);
-  const { imports } = JSON.parse(new TextDecoder().decode(map));
-  const specifiers = new Set<string>();
+  const [{ imports }, { specifiers }] = [project.importMap, "deno.lock"]
+    .map((path) => JSON.parse(new TextDecoder().decode(git("show", `${revision}:${path}`))));
   for (const path of paths.filter((path) => path.startsWith("tests/"))) {
     const text = Deno.readTextFileSync(`${folder}/${path}`).replaceAll(
       /(?<=^(?:import|export|\}).* from ")[^"]+/gm,
       (name) => imports[name] ?? name,
     );
     Deno.writeTextFileSync(`${folder}/${path}`, text);
-    if (!/^tests\/(client|server\/cli|support)\//.test(path)) continue;
-    for (const [one] of text.matchAll(/(?<=from ")npm:@?[^@"]+@[^/"]+/g)) specifiers.add(one);
   }
   const flags = ["--quiet", "--lock=deno.lock", "--frozen=false"];
-  execFileSync(Deno.execPath(), ["cache", ...flags, ...specifiers], { cwd: folder });
+  execFileSync(Deno.execPath(), ["cache", ...flags, ...Object.keys(specifiers)], { cwd: folder });
 }
 
 function writeBridges(folder: string, paths: readonly string[]): void {
