@@ -1,6 +1,5 @@
 /**
  * The interface beneath Node's `fetch`: undici's global dispatcher, which owns the connections, TLS options and proxies.
- * undici 8 (Node 26) renamed the callbacks of a request. This module hides the difference.
  *
  * @module
  */
@@ -40,16 +39,16 @@ const globals = globalThis as unknown as Record<symbol, Dispatcher | undefined> 
   readonly process?: { readonly versions?: { readonly undici?: string } };
 };
 const undiciMajor = parseInt(globals.process?.versions?.undici ?? "");
-const isLegacy = undiciMajor < 8;
+const dispatcherKey = Symbol.for("undici.globalDispatcher.2");
+/** Node's adapter for the callbacks of the npm package `undici` before version 8. */
 const legacyKey = Symbol.for("undici.globalDispatcher.1");
-const dispatcherKey = isLegacy ? legacyKey : Symbol.for("undici.globalDispatcher.2");
 
 /**
  * Returns the dispatcher that the global `fetch` would use now. Returns undefined if a program has replaced `fetch`, on
  * other runtimes, with an untested version of undici, and until Node has loaded undici for the first `fetch`.
  */
 export function globalDispatcher(): Dispatcher | undefined {
-  if (!(undiciMajor >= 6 && undiciMajor <= 8)) return undefined;
+  if (undiciMajor !== 8) return undefined;
   // Only the source reveals a replacement from before this module was loaded. A function from another realm, as under
   // Jest, uses the dispatcher of that realm.
   const isBuiltIn = fetch instanceof Function &&
@@ -59,12 +58,11 @@ export function globalDispatcher(): Dispatcher | undefined {
 
 /**
  * Returns a dispatcher that opts out of HTTP/2, where aborting a request leaves a silent connection in use. Returns
- * undefined if there is no need: HTTP/2 is the default since undici 8.
+ * undefined if there is no need.
  */
 export function http1Dispatcher(url: string, inner: Dispatcher): Dispatcher | undefined {
   // A mock would not find its interceptors for such a request.
-  const isNeeded = undiciMajor >= 8 && url.startsWith("https:") && inner.isMockActive === undefined;
-  if (!isNeeded) return undefined;
+  if (!url.startsWith("https:") || inner.isMockActive !== undefined) return undefined;
   return {
     // The program may have installed the `fetch` of an older undici.
     dispatch: (request, handler) =>
@@ -81,15 +79,16 @@ export function overHttp1(url: string, init: RequestInit): RequestInit {
   return dispatcher ? withConnections(init, "dispatcher", dispatcher) : init;
 }
 
-/** Returns the callbacks that this version of Node expects. */
-export const handlerOf: (receiver: Receiver) => Handler = isLegacy ? legacyHandler : currentHandler;
-
-function currentHandler(receiver: Receiver): Handler {
+/** Returns the callbacks that a dispatcher expects. */
+export function handlerOf(receiver: Receiver): Handler {
   return {
     onRequestStart: (request: Controller) => receiver.start((reason) => request.abort(reason)),
     onResponseStart({ rawHeaders }: Controller, status: number, fields: Fields) {
       const headers = new Map<string, string>();
-      for (const name in fields) append(headers, name, fields[name]);
+      for (const name in fields) {
+        const value = fields[name];
+        headers.set(name.toLowerCase(), Array.isArray(value) ? value.join(", ") : value);
+      }
       const replay: Head["replay"] = (handler, chunks) => {
         const controller = { rawHeaders, abort() {}, pause() {}, resume() {} };
         handler.onRequestStart(controller);
@@ -103,32 +102,4 @@ function currentHandler(receiver: Receiver): Handler {
     onResponseEnd: receiver.end,
     onResponseError: (_: Controller, cause: unknown) => receiver.error(cause),
   };
-}
-
-function legacyHandler(receiver: Receiver): Handler {
-  return {
-    onConnect: receiver.start,
-    onHeaders(status: number, fields: readonly { toString(encoding: string): string }[]) {
-      const headers = new Map<string, string>();
-      for (let at = 0; at < fields.length; at += 2) {
-        append(headers, fields[at].toString("latin1"), fields[at + 1].toString("latin1"));
-      }
-      const replay: Head["replay"] = (handler, chunks) => {
-        handler.onConnect(() => {});
-        handler.onHeaders(status, fields, () => {}, "");
-        for (const chunk of chunks) handler.onData(chunk);
-        handler.onComplete([]);
-      };
-      receiver.head({ status, headers, replay });
-    },
-    onData: receiver.data,
-    onComplete: receiver.end,
-    onError: receiver.error,
-  };
-}
-
-function append(headers: Map<string, string>, name: string, value: string | string[]): void {
-  const key = name.toLowerCase();
-  const text = Array.isArray(value) ? value.join(", ") : value;
-  headers.set(key, headers.has(key) ? `${headers.get(key)}, ${text}` : text);
 }

@@ -83,7 +83,7 @@ function requestOf(url: string, { method = "GET", headers: given, body }: Attemp
   const headers: Record<string, string> = { accept: "*/*", "user-agent": "node" };
   for (const name in given) headers[name] = `${given[name]}`.trim();
   const path = pathname + search;
-  return { origin, path, method: method.toUpperCase(), headers, body, maxRedirections: 0 };
+  return { origin, path, method: method.toUpperCase(), headers, body };
 }
 
 function responseOf(

@@ -18,27 +18,6 @@ type Dispatched = RequestInit & { readonly origin: string; readonly path: string
 const excluded = /^(python|mod_runtimes|readme|worker_end|text_fetch)_/;
 let deliveredCount = 0;
 
-/** Returns a handler's callbacks in one form. Which it has depends on the version of undici that Deno reports. */
-function callbacksOf(handler: Handler, abort: (reason: unknown) => void): Handler {
-  const controller = { abort };
-  return handler.onConnect
-    ? {
-      start: () => handler.onConnect(abort),
-      head: ({ status, headers }: Response) => handler.onHeaders(status, [...headers].flat()),
-      data: handler.onData,
-      end: handler.onComplete,
-      error: handler.onError,
-    }
-    : {
-      start: () => handler.onRequestStart(controller),
-      head: ({ status, headers }: Response) =>
-        handler.onResponseStart(controller, status, Object.fromEntries(headers)),
-      data: (chunk: Uint8Array) => handler.onResponseData(controller, chunk),
-      end: handler.onResponseEnd,
-      error: (cause: unknown) => handler.onResponseError(controller, cause),
-    };
-}
-
 /** False for stubs, and for responses that need Node's own `fetch`, which `transport_cases.ts` covers. */
 function isDeliverable(response: Response): boolean {
   return response instanceof Response && response.status >= 200 &&
@@ -54,18 +33,17 @@ function dispatcherOf(
     async dispatch({ origin, path, method, headers, body }: Dispatched, handler: Handler) {
       const controller = new AbortController();
       const { signal } = controller;
-      const callbacks = callbacksOf(handler, (reason) => controller.abort(reason));
-      callbacks.start();
+      handler.onRequestStart(controller);
       try {
         const response = await send(origin + path, { method, headers, body, signal });
         if (!isDeliverable(response)) return bypass(response);
         deliveredCount++;
-        callbacks.head(response);
-        for await (const chunk of response.body ?? []) callbacks.data(chunk);
-        callbacks.end();
+        handler.onResponseStart(controller, response.status, Object.fromEntries(response.headers));
+        for await (const chunk of response.body ?? []) handler.onResponseData(controller, chunk);
+        handler.onResponseEnd();
       } catch (error) {
         if (error instanceof AnkyloError && !signal.aborted) bypass(Promise.reject(error));
-        else callbacks.error((error as Error | undefined)?.cause ?? error);
+        else handler.onResponseError(controller, (error as Error | undefined)?.cause ?? error);
       }
     },
   };

@@ -103,7 +103,7 @@ async function checkEnvironment(tlsUrl: string, ca: string): Promise<void> {
   const { stdout } = await promisify(execFile)(process.execPath, ["-e", program], { env });
   const [expected, actual] = JSON.parse(stdout);
   deepEqual(actual, { ...expected, usesFetch: false });
-  if (process.allowedNodeEnvironmentFlags.has("--use-env-proxy")) ok(actual.isProxied);
+  ok(actual.isProxied);
 }
 
 const keepAlive = setInterval(() => {}, 1_000);
