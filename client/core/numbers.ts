@@ -6,15 +6,16 @@
  * program has stored does. A response may serve several calls, so `parse` leaves bigints in it, and `exact` fails only
  * the call that would return one.
  *
- * Node 20 has no `JSON.rawJSON`, so digits pass through marked strings.
- *
  * @module
  */
 import { AnkyloError } from "./errors.ts";
 import type { ConnectOptions } from "../types.ts";
 
-const mayHaveLargeInteger = /[:,[]\s*-?(?:9\d{15}|\d{17})/;
-const tokenPattern = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[-+.\deE]*/g;
+/** TypeScript does not declare this function yet. */
+declare const JSON: typeof globalThis.JSON & { rawJSON(text: string): unknown };
+
+/** A reviver makes parsing several times slower, so this skips most digits in strings, such as those of a key. */
+const mayHaveLargeInteger = /[:,[]\s*-?(?:9\d{15}|\d{17,})\s*[,\]}]/;
 const bigintAdvice = "connect with { bigint: true } to use integers beyond 2^53";
 
 /** Parses responses and prints requests for one client. */
@@ -23,16 +24,10 @@ export class JsonCodec {
   readonly #rounds: boolean;
   /** Until `parse` has left a bigint that the program did not ask for, `exact` has nothing to find. */
   #hasParsedInexact = false;
-  #drawnMark: string | undefined;
 
   constructor({ bigint = false, roundIntegers = false }: ConnectOptions = {}) {
     this.#usesBigint = bigint;
     this.#rounds = roundIntegers;
-  }
-
-  /** Drawn at its first use, because workerd provides no random numbers while modules load. */
-  get #mark(): string {
-    return this.#drawnMark ??= `${crypto.getRandomValues(new Uint32Array(4)).join("-")}:`;
   }
 
   /** As `Response.json`. */
@@ -44,18 +39,13 @@ export class JsonCodec {
   /** As `JSON.parse`. Pass a part of the result through `exact` before the program sees it. */
   parse<Parsed>(json: string): Parsed {
     if (this.#rounds || !mayHaveLargeInteger.test(json)) return JSON.parse(json);
-    const mark = this.#mark;
-    const marked = json.replace(tokenPattern, (token) => {
-      if (!/^-?\d{16,}$/.test(token) || Number.isSafeInteger(+token)) return token;
-      return this.#usesBigint || `${+token}` !== token ? `"${mark}${token}"` : token;
+    return JSON.parse(json, (_: string, item: unknown, context?: { source?: string }) => {
+      if (typeof item !== "number" || Number.isSafeInteger(item)) return item;
+      const digits = context?.source ?? "";
+      if (!/^-?\d+$/.test(digits) || (!this.#usesBigint && `${item}` === digits)) return item;
+      this.#hasParsedInexact = !this.#usesBigint;
+      return BigInt(digits);
     });
-    if (marked === json) return JSON.parse(json);
-    this.#hasParsedInexact = !this.#usesBigint;
-    return JSON.parse(
-      marked,
-      (_, item) =>
-        typeof item === "string" && item.startsWith(mark) ? BigInt(item.slice(mark.length)) : item,
-    );
   }
 
   /** Returns a parsed value. @throws {AnkyloError} `invalid` if a number cannot hold one of its integers. */
@@ -74,9 +64,8 @@ export class JsonCodec {
     value: unknown,
     check?: (holder: Record<string, unknown>, name: string) => void,
   ): string {
-    const [mark, usesBigint] = [this.#mark, this.#usesBigint];
-    let isMarked = false;
-    const json = JSON.stringify(value, function (this: Record<string, unknown>, name, shown) {
+    const usesBigint = this.#usesBigint;
+    return JSON.stringify(value, function (this: Record<string, unknown>, name, shown) {
       const given = this[name];
       if (typeof given !== "bigint") {
         check?.(this, name);
@@ -88,10 +77,8 @@ export class JsonCodec {
         } exactly: ${bigintAdvice}`;
         throw new AnkyloError("invalid", message, { code: "inexact_number" });
       }
-      isMarked = true;
-      return mark + given;
+      return JSON.rawJSON(`${given}`);
     });
-    return isMarked ? json.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1") : json;
   }
 }
 

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { JsonCodec } from "../../../client/core/numbers.ts";
 import { memory } from "../../../client/memory.ts";
 import { type AnkyloError, type Client, connect } from "../../../client/mod.ts";
 
@@ -20,6 +21,18 @@ Deno.test("with the option bigint, large integers survive reads, writes, sums an
   equal(await db.transaction((tx) => tx.add("n").get("n")), id + 2n);
   equal(await db.transaction((tx) => tx.add("f", 0.1).add("f", 0.2).get("f")), 0.3);
   equal(await db.get("f"), 0.3);
+});
+
+Deno.test("JsonCodec.parse() makes bigints of large integers only, wherever they stand", () => {
+  const codec = new JsonCodec({ bigint: true });
+  const cases: Record<string, unknown> = {
+    [`{"a": ${id}\n}`]: { a: id },
+    [`[ -${id} ,1]`]: [-id, 1],
+    "[9007199254740991,9007199254740993]": [2 ** 53 - 1, 2n ** 53n + 1n],
+    [`[1${"0".repeat(400)}]`]: [10n ** 400n],
+    [`[${id}.0,${id}e0,"[${id}]",${id}]`]: [Number(id), Number(id), `[${id}]`, id],
+  };
+  for (const [json, value] of Object.entries(cases)) deepEqual(codec.parse(json), value, json);
 });
 
 /** Returns clients of one database with each treatment of large integers. */
