@@ -1,5 +1,6 @@
 /**
- * Lets many listeners share one registration on a signal. Node warns about more than ten.
+ * Lets many listeners share one registration on a signal. Adding one to the signal itself takes time in proportion
+ * to their number.
  *
  * @module
  */

@@ -109,11 +109,5 @@ export function nameOf(key: Key): string {
 
 /** Returns the value that an answer shows. */
 export function valueOf({ value, valueBase64 }: Partial<Shown>): unknown {
-  return valueBase64 === undefined
-    ? value
-    : Uint8Array.from(atob(valueBase64), (character) => character.charCodeAt(0));
-}
-
-export function base64Of(bytes: Uint8Array): string {
-  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+  return valueBase64 === undefined ? value : Uint8Array.fromBase64(valueBase64);
 }

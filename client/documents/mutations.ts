@@ -9,7 +9,7 @@ import { decimalSum, JsonCodec } from "../core/numbers.ts";
 import type { Body, Content, KeyMutation } from "../types/operation_types.ts";
 import { find, merged, mergeFaultOf, patcherOf, replaced } from "./patches.ts";
 import { parseDuration } from "../core/time.ts";
-import { base64Of, valueOf } from "../core/wire.ts";
+import { valueOf } from "../core/wire.ts";
 
 type Arithmetic = KeyMutation<"add" | "min" | "max">;
 
@@ -250,7 +250,7 @@ function bodyOf(bytes: Uint8Array, contentType: string): Body {
   } catch {
     // Bytes that are invalid for their type are shown as bytes.
   }
-  return { valueBase64: base64Of(bytes), contentType };
+  return { valueBase64: bytes.toBase64(), contentType };
 }
 
 function endOf(life: string): string {

@@ -10,7 +10,7 @@ import { type JsonCodec, locationOf } from "../core/numbers.ts";
 import type { Op, Operation, OptionsOf, Write } from "../types/operation_types.ts";
 import { isOfQueue, operations } from "./operations.ts";
 import type { Key } from "../types.ts";
-import { base64Of, nameOf } from "../core/wire.ts";
+import { nameOf } from "../core/wire.ts";
 
 /** Returns the write for a call's arguments. @throws {AnkyloError} `invalid`. */
 export function writeOf<Name extends Op>(
@@ -51,7 +51,7 @@ function valueJson(value: unknown, codec: JsonCodec, op: Op): string {
       "Cannot store a string with an unpaired surrogate: UTF-8 would change it",
     );
   }
-  if (value instanceof Uint8Array) return `"valueBase64":"${base64Of(value)}"`;
+  if (value instanceof Uint8Array) return `"valueBase64":"${value.toBase64()}"`;
   const json = codec.stringify(value, (holder, name) => {
     const given = holder[name];
     // A missing field of a document reads as undefined. In a merge, it would keep the old value instead.

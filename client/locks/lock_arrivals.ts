@@ -25,11 +25,8 @@ export function beginArrival(connection: Connection, key: string, signal?: Abort
   const byKey = pending.get(connection) ?? new Map<string, Promise<unknown>>();
   pending.set(connection, byKey);
   const earlier = byKey.get(key);
-  let complete = () => {};
-  const all: Promise<unknown> = Promise.all([
-    earlier,
-    new Promise<void>((resolve) => complete = resolve),
-  ])
+  const { promise: completed, resolve: complete } = Promise.withResolvers<void>();
+  const all: Promise<unknown> = Promise.all([earlier, completed])
     .then(() => byKey.get(key) === all && byKey.delete(key));
   byKey.set(key, all);
   return { turn: earlier && waitAtMost(waitMsMax, { work: earlier, signals: [signal] }), complete };

@@ -47,7 +47,7 @@ const trustedShare = 0.9;
 const checkMsMax = 1_000;
 const attemptMsMin = 250;
 
-/** The renewals of each client. One listener serves them all, since Node warns about more than ten. */
+/** The renewals of each client. One listener serves them all. */
 const running = new WeakMap<Connection, Set<Renewal>>();
 
 /** Reads the `grace` option. @throws {AnkyloError} if it leaves no time for renewals. */
@@ -65,7 +65,7 @@ export class Renewal implements Holding {
   readonly signal: AbortSignal;
   /** Resolves with the reason once renewals have ended for good, other than by `stop`. */
   readonly ended: Promise<unknown>;
-  #end: (reason: unknown) => void = () => {};
+  readonly #end: (reason: unknown) => void;
   readonly #options: RenewalOptions;
   readonly #siblings: Set<Renewal>;
   readonly #slots: RenewalSlots;
@@ -90,7 +90,7 @@ export class Renewal implements Holding {
     this.#tolerance = new FaultTolerance(connection.timeoutMsOf());
     this.#since = options.since;
     this.#latencyMs = elapsedMs(options.since);
-    this.ended = new Promise((resolve) => this.#end = resolve);
+    ({ promise: this.ended, resolve: this.#end } = Promise.withResolvers<unknown>());
     this.#lost = alarm(Infinity, options.signal);
     this.signal = checkedOnRead(this.#lost.signal, () => this.#checkDeadline());
     this.#siblings = Renewal.#runningOf(connection).add(this);

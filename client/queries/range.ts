@@ -304,16 +304,11 @@ function uncheckedEntriesOf(
     .map((found) => uncheckedEntryOf<never>(keysOnly ? withoutValue(found) : found, json));
 }
 
-/** Adds `toArray`, which Node.js 20 lacks. */
+/** Adds `toArray`, which async generators lack. */
 export function collectable<Item>(
   items: AsyncIterable<Item>,
 ): AsyncIterable<Item> & { toArray(): Promise<Item[]> } {
-  const toArray = async () => {
-    const all = [];
-    for await (const item of items) all.push(item);
-    return all;
-  };
-  return Object.assign(items, { toArray });
+  return Object.assign(items, { toArray: () => Array.fromAsync(items) });
 }
 
 function withoutValue(found: Shown): Shown {

@@ -70,7 +70,7 @@ export function abortWorkers(connection: Connection, reason: unknown): void {
 class WorkLoop implements Taker {
   /** Resolves once every job is settled, and at most `overrunMsMax` after an abort. */
   readonly stopped: Promise<void>;
-  #resolveStopped = () => {};
+  readonly #resolveStopped: () => void;
   readonly #calls: QueueCalls;
   readonly #work: Work;
   readonly #context: JobContext;
@@ -89,7 +89,7 @@ class WorkLoop implements Taker {
     this.#calls = calls;
     this.#work = work;
     this.#concurrency = concurrency;
-    this.stopped = new Promise((resolve) => this.#resolveStopped = resolve);
+    ({ promise: this.stopped, resolve: this.#resolveStopped } = Promise.withResolvers<void>());
     const leaseMs = millisecondsOf(lease);
     const rule = !Number.isInteger(concurrency) || concurrency < 1
       ? "concurrency must be a positive integer"
