@@ -38,7 +38,7 @@ function transpile(folder: string): Promise<void> {
   return transpileClient(folder, { files: names.map((name) => `tests/client/${name}.ts`) });
 }
 
-for (const [program, versionMin] of [["node", 20], ["bun", 1]] as const) {
+for (const [program, versionMin] of [["node", 26], ["bun", 1]] as const) {
   Deno.test({
     name: `the examples run on ${program}, in memory and on a node of the database`,
     ignore: versionOf(program) < versionMin,
@@ -53,7 +53,7 @@ for (const [program, versionMin] of [["node", 20], ["bun", 1]] as const) {
 
 Deno.test({
   name: "on Node, the default transport sends, returns and fails as fetch does",
-  ignore: versionOf("node") < 20,
+  ignore: versionOf("node") < 26,
   async fn() {
     await using stack = new AsyncDisposableStack();
     const folder = await Deno.makeTempDir();

@@ -77,7 +77,7 @@ Deno.test("the npm packages install and run", { ignore: !isSweep }, async (t) =>
       Deno.copyFileSync(`${cwd}/app.js`, `${cwd}/typed.ts`);
       const wrong = 'import { connect } from "ankylo-client"; connect(7);';
       for (const name of ["wrong.ts", "wrong.cts"]) Deno.writeTextFileSync(`${cwd}/${name}`, wrong);
-      const tsc = "npx -y -p typescript@5.9.3 tsc --noEmit --strict --module node16 -t es2022";
+      const tsc = "npx -y -p typescript@7.1.2 tsc --noEmit --strict --module nodenext";
       const errors = await sh(`${tsc} typed.ts wrong.cts wrong.ts || true`, { cwd });
       match(errors, /^wrong\.cts.* TS2345: .*\nwrong\.ts.* TS2345: .*\n$/);
       await t.step("from CommonJS", () => useCommonJs(cwd));
@@ -210,7 +210,7 @@ async function checkCommonJsTypes(cwd: string, name: string, client: string): Pr
     export { memory } from "${client}/memory"; export { startTestServer } from "${client}/testing";`;
   Deno.writeTextFileSync(`${cwd}/common.ts`, program);
   const flags = "--noEmit --strict --skipLibCheck --module commonjs -t es2022";
-  await sh(`npx -y -p typescript@5.9.3 tsc ${flags} common.ts`, { cwd });
+  await sh(`npx -y -p typescript@7.1.2 tsc ${flags} common.ts`, { cwd });
 }
 
 async function embed(cwd: string): Promise<void> {

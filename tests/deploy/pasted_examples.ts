@@ -14,7 +14,7 @@ export async function pasteExamples(cwd: string): Promise<void> {
   const run = (command: string) => sh(`timeout 240 ${command}`, { cwd, env: { NO_COLOR: "1" } });
   const save = (name: string, code: string) => Deno.writeTextFileSync(`${cwd}/${name}`, code);
   await run(`npm install --no-audit --prefer-offline ${importMap.imports.zod.replace("npm:", "")}`);
-  throws(() => codeOf("clients.md", "ts ignore"), /has no/, "Node.js 20 cannot run TypeScript");
+  throws(() => codeOf("clients.md", "ts ignore"), /has no/, "the page says to paste into app.mjs");
 
   await withServers([], async (start) => {
     const { url } = await start();
@@ -23,10 +23,10 @@ export async function pasteExamples(cwd: string): Promise<void> {
     equal(await run("node app.mjs"), shownOutputOf(program));
 
     save("recipes.mts", recipesCode());
-    await run("npx -y -p typescript@5.9.3 tsc --strict --module nodenext recipes.mts");
+    await run("npx -y -p typescript@7.1.2 tsc --noEmit --strict --module nodenext recipes.mts");
     save(
       "session.mjs",
-      `import { connect } from "ankylo/client"; import { resume, signIn } from "./recipes.mjs";
+      `import { connect } from "ankylo/client"; import { resume, signIn } from "./recipes.mts";
       const db = connect("${url}");
       console.log((await resume(db, await signIn(db, "ada"))).user);`,
     );

@@ -26,8 +26,7 @@ export async function transpileClient(
   for (const source of sources) {
     const path = `${folder}/${source.replace(/ts$/, "js")}`;
     const text = (await Deno.readTextFile(path)).replaceAll(/(from ".*)\.ts"/g, '$1.js"');
-    // Node 20 lacks `using`. Closing a client also ends its mirrors.
-    await Deno.writeTextFile(path, text.replaceAll("await using", "const"));
+    await Deno.writeTextFile(path, text);
   }
   await Deno.writeTextFile(`${folder}/package.json`, '{ "type": "module" }');
 }

@@ -18,9 +18,7 @@ export async function useCommonJs(cwd: string): Promise<void> {
     }
     console.log(JSON.stringify(entries));`;
   Deno.writeTextFileSync(`${cwd}/both.mjs`, program);
-  // Before 20.19, Node.js cannot require an ES module.
-  const flag = "$(node --help | grep -om1 -e --no-experimental-require-module)";
-  const entries = Object.entries(JSON.parse(await sh(`node ${flag} both.mjs`, { cwd })));
+  const entries = Object.entries(JSON.parse(await sh("node both.mjs", { cwd })));
   equal(entries.length, 5);
   for (const [name, exported] of entries) {
     deepEqual(exported, Object.keys(await import(`../../../client/${name}.ts`)).sort(), name);

@@ -22,7 +22,7 @@ export async function useWorkerd(cwd: string): Promise<void> {
     .replace("../../../client/memory.ts", "ankylo-client/memory");
   Deno.writeTextFileSync(`${cwd}/program.mjs`, source);
   await sh(
-    `npm install --no-audit --prefer-offline workerd@1.20261217.1 esbuild@0.28.2 &&
+    `npm install --no-audit --prefer-offline workerd@1.20270101.1 esbuild@0.28.2 &&
     node_modules/.bin/esbuild program.mjs --bundle --format=esm --conditions=workerd,worker,browser --outfile=worker.js`,
     { cwd },
   );
@@ -81,7 +81,7 @@ function configOf(address: string, nodeAddress: string): string {
         (name = "node", external = (address = "${nodeAddress}", http = ())),
         (name = "main", worker = (
           modules = [(name = "worker.js", esModule = embed "worker.js")],
-          compatibilityDate = "2026-12-01",
+          compatibilityDate = "2027-01-01",
           globalOutbound = "node",
         )),
       ],
