@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 90
     # .ci/run installs Debian 12's packages as root. Tests create namespaces, cgroups and a Docker engine.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --privileged --cgroupns=host --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5
@@ -33,7 +33,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5

@@ -29,8 +29,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          # An exact version, so that a repeated run packs the same bytes. Trusted publishing needs npm 11.5.1.
-          node-version: 24.11.1
+          # An exact version, so that a repeated run packs the same bytes.
+          node-version: 26.15.1
       - uses: azure/setup-helm@v4
         with:
           version: v4.2.0

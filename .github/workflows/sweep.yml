@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 350
     # The same environment as in gate.yml.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --privileged --cgroupns=host --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5

@@ -1,4 +1,4 @@
-// Usage: node node.mjs [URL]. Needs Node.js 20.
+// Usage: node node.mjs [URL]. Needs Node.js 26.
 import { argv, env, stdout } from "node:process";
 import { run } from "./fetch.mjs";
 

@@ -45,7 +45,7 @@ const formStart = 0xff;
 /** Versions of the form that agree on the tags above. */
 const versionMin = 13;
 const versionMax = 16;
-/** Node 20 reads no later one. */
+/** Node 26 reads no later one. */
 const versionWritten = 15;
 const doubleSizeBytes = 8;
 const double = new DataView(new ArrayBuffer(doubleSizeBytes));

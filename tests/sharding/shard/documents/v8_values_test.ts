@@ -31,7 +31,7 @@ Deno.test("jsonOfV8() reads what V8 writes of JSON", async () => {
   await fc.assert(fc.property(values, check));
 });
 
-Deno.test("v8OfJson() writes what V8 reads, also that of Node 20", async () => {
+Deno.test("v8OfJson() writes what V8 reads, also that of Node 26", async () => {
   const check = (value: unknown) => {
     const bytes = v8OfJson(value);
     deepEqual(deserialize(bytes), value);
