@@ -66,7 +66,7 @@ function clientManifest(): object {
       .map(([path, target]) => [path.replace("/client", ""), target]),
   );
   const description = "The TypeScript client of the Ankylo key-value database";
-  // TypeScript ignores `exports` with `module: commonjs`.
+  // TypeScript 5 ignores `exports` with `module: commonjs`.
   const typesVersions = {
     "*": Object.fromEntries(
       Object.keys(exports).flatMap((path) => {
