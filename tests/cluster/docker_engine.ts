@@ -18,6 +18,9 @@ const folder = "/run/engine";
 const socket = `unix://${folder}/docker.sock`;
 const containerdSocket = `${folder}/containerd.sock`;
 
+/** The name of the stand-in for the image that the Dockerfile starts from. */
+export const baseImage = `denoland/deno:${Deno.version.deno}`;
+
 /** The programs that the engine needs. */
 export const enginePrograms: readonly string[] = ["docker", "dockerd", "containerd", "runc"];
 
@@ -27,8 +30,7 @@ export async function startDocker(...otherBills: string[]): Promise<AsyncDisposa
   stack.use(await startEngine());
   const changes = Object.entries(await writeBaseImage(`${folder}/base`, otherBills))
     .map(([name, value]) => `-c 'ENV ${name}=${value}'`).join(" ");
-  const name = `denoland/deno:${Deno.version.deno}`;
-  await sh(`tar -C ${folder}/base -c . | docker import ${changes} - ${name}`);
+  await sh(`tar -C ${folder}/base -c . | docker import ${changes} - ${baseImage}`);
   await sh("docker build --network none -t ankylo -f deploy/Dockerfile .", { cwd: root });
   return stack.move();
 }

@@ -5,10 +5,10 @@
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { composeFile } from "../../server/cli/tools/gen_files.ts";
-import { enginePrograms, startDocker } from "../cluster/docker_engine.ts";
+import { enginePrograms } from "../cluster/docker_engine.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
-import { previousMaterials, previousRelease } from "./previous_release.ts";
+import { previousRelease, startDockerWithPrevious } from "./previous_release.ts";
 import { eventually, root, tell, timed, trial } from "./trials.ts";
 
 const compose = "docker compose -f deploy/compose.yaml";
@@ -32,7 +32,7 @@ trial("the image and the Compose files do what the documents say", [
 ], async ({ folder, stack }) => {
   await timed(
     "engine and image",
-    async () => stack.use(await startDocker(await previousMaterials())),
+    async () => stack.use(await startDockerWithPrevious()),
   );
   try {
     await timed("one node", tryOneNode);

@@ -9,10 +9,10 @@ import { hash } from "node:crypto";
 import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import { homedir } from "node:os";
 import { fileURLToPath } from "node:url";
-import { startDaemon, startDocker } from "../../cluster/docker_engine.ts";
+import { startDaemon } from "../../cluster/docker_engine.ts";
 import { locked } from "../../support/lockfile.ts";
 import { runApart, sh } from "../../support/programs.ts";
-import { previousMaterials, previousRelease } from "../previous_release.ts";
+import { previousRelease, startDockerWithPrevious } from "../previous_release.ts";
 
 /** The tag of this checkout's image. */
 export const imageTag = "test";
@@ -47,7 +47,7 @@ export async function prepareImages(): Promise<string> {
 /** Runs in the namespaces of `runApart`, where `/run` is private. */
 async function buildImages(folder: string): Promise<void> {
   const { version, commit } = previousRelease;
-  await using _docker = await startDocker(await previousMaterials());
+  await using _docker = await startDockerWithPrevious();
   Deno.writeTextFileSync("/run/containerd.toml", 'disabled_plugins = ["cri", "opt", "aufs"]\n');
   await using _containerd = await startDaemon(
     ["containerd", "--config", "/run/containerd.toml", "--root", folder],
