@@ -345,9 +345,10 @@ const errorClasses = [ShardError, RequestError, ArchiveError, LinkError];
 /** Returns an error as plain data, for one that stands within an answer. Its cause stays behind. */
 export function plainError(thrown: unknown): PlainError {
   const error = thrown instanceof Error ? thrown : new Error(String(thrown));
-  const isKnown = errorClasses.some((known) => error instanceof known);
-  const { name, message, stack } = error;
-  return { ...(isKnown ? error : {}), name, message, stack };
+  const { name, message } = error;
+  // Formatting a stack is slow, and each operation of a batch may fail with an expected error.
+  if (errorClasses.some((known) => error instanceof known)) return { ...error, name, message };
+  return { name, message, stack: error.stack };
 }
 
 /** Returns the error again. It has its class and fields if a client can tell it from others. */

@@ -1,7 +1,7 @@
 import { deepStrictEqual, equal, ok, rejects } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import { RequestError } from "../../../server/wire/errors.ts";
-import { closePort, Port, portEnds } from "../../../server/channels/port.ts";
+import { closePort, plainError, Port, portEnds } from "../../../server/channels/port.ts";
 import { LinkError, ShardError } from "../../../server/node/mod.ts";
 
 function pair() {
@@ -136,4 +136,12 @@ Deno.test("Port stays open while it is full for long, if its notes get through",
   }
   ok(!near.isClosed);
   near.close();
+});
+
+Deno.test("plainError() formats the stack of an unexpected error only", () => {
+  const expected = Object.defineProperty(new ShardError("overloaded", "Busy"), "stack", {
+    get: () => ok(false, "the stack was read"),
+  });
+  deepStrictEqual([plainError(expected).message, plainError(expected).stack], ["Busy", undefined]);
+  ok(plainError(new TypeError("Bug")).stack?.includes("port_test.ts"));
 });
