@@ -26,6 +26,12 @@ export class JsonCodec {
   #hasParsedInexact = false;
 
   constructor({ bigint = false, roundIntegers = false }: ConnectOptions = {}) {
+    // Such a runtime gives a reviver no source text either, so `parse` would round large integers.
+    if (JSON.rawJSON === undefined) {
+      const message = "Cannot run the client: this runtime lacks JSON.rawJSON; use Node.js 26 or " +
+        "another current runtime";
+      throw new AnkyloError("invalid", message);
+    }
     this.#usesBigint = bigint;
     this.#rounds = roundIntegers;
   }

@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import { JsonCodec } from "../../../client/core/numbers.ts";
 import { memory } from "../../../client/memory.ts";
 import { type AnkyloError, type Client, connect } from "../../../client/mod.ts";
@@ -131,5 +131,15 @@ Deno.test("with the option roundIntegers, a program can store and add any double
       await db.set("document", await db.get("document"));
       deepEqual(await db.get("document"), { value });
     }
+  }
+});
+
+Deno.test("a runtime that would round large integers is refused before any request", () => {
+  const descriptor = Object.getOwnPropertyDescriptor(JSON, "rawJSON") ?? {};
+  Reflect.deleteProperty(JSON, "rawJSON");
+  try {
+    throws(() => connect("http://127.0.0.1:1"), { code: "invalid", message: /JSON\.rawJSON/ });
+  } finally {
+    Object.defineProperty(JSON, "rawJSON", descriptor);
   }
 });
