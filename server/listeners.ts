@@ -126,7 +126,7 @@ export class Listeners {
   }
 
   /**
-   * Starts the HTTP workers, and returns the number that it has tried to start.
+   * Makes the HTTP workers available, and returns the most that may run.
    *
    * @param options.plan What the settings and the machine allow.
    * @param options.notReady Responds to health checks meanwhile.
@@ -148,12 +148,8 @@ export class Listeners {
     // The first worker serves while this thread, on the same port, still refuses requests.
     host.whileStarting = (request) =>
       healthPaths.includes(splitUrl(request.url).path) ? notReady(request) : undefined;
-    try {
-      await this.workers.start({ count, host, server, moreEnds: () => threads.connect() });
-    } catch (error) {
-      // With `auto`, the main thread serves instead. The failure has been logged.
-      if (!isAuto) throw error;
-    }
+    const isAlways = this.#options.config.isOn("httpWorkersAlways");
+    await this.workers.start({ count, isAlways, host, server, moreEnds: () => threads.connect() });
     host.whileStarting = undefined;
     return count;
   }

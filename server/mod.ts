@@ -5,7 +5,7 @@
  *
  *  1. Read the credentials, and open the client ports (`listeners.ts`). Requests get 503 until step 4.
  *  2. Open the data directory, and create or join the cluster (`assemble.ts`).
- *  3. Start the HTTP workers.
+ *  3. Make the HTTP workers available.
  *  4. Serve requests, and reload the credentials whenever their files change.
  *
  * Shutdown, which also cancels a startup in progress:

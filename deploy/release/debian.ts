@@ -86,7 +86,14 @@ export async function checkDebian(programs: Programs, path: string): Promise<voi
         );
     await programs.startAndStop([
       ...["env", "-C", ...wordsOf("WorkingDirectory"), ...wordsOf("Environment")],
-      ...[...wordsOf("ExecStart"), "--listen", "127.0.0.1:0", "--http-workers", "1"],
+      ...[
+        ...wordsOf("ExecStart"),
+        "--listen",
+        "127.0.0.1:0",
+        "--http-workers-always",
+        "--http-workers",
+        "1",
+      ],
     ]);
   } finally {
     Deno.removeSync(root, { recursive: true });

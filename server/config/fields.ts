@@ -805,11 +805,18 @@ const scalingFields = [
     name: "httpWorkers",
     kind: "text",
     shape: "N|auto",
-    description: "number of HTTP worker threads, 0 to 64; auto uses spare cores, up to four per " +
-      "data thread, and none on one or two cores",
+    description:
+      "maximum number of HTTP worker threads, 0 to 64, which run while the main thread " +
+      "is saturated; auto uses spare cores, up to four per data thread, and none on one or two cores",
     default: "auto",
     pattern: /^(auto|[1-5]?\d|6[0-4])$/,
     format: { rule: "auto, or an integer from 0 to 64", example: "4" },
+  },
+  {
+    name: "httpWorkersAlways",
+    kind: "switch",
+    description: "serve all requests through the HTTP workers, whatever the load; for tests",
+    default: false,
   },
 ] as const satisfies FieldGroup;
 

@@ -11,7 +11,7 @@ const runtimeBytes = 128 * mebibyte;
 /** The part of the limit that each optional thread needs, with its buffers and garbage. */
 const threadBytes = 256 * mebibyte;
 /** The least that an HTTP worker takes under load. */
-const workerBytes = 48 * mebibyte;
+export const workerBytes: number = 48 * mebibyte;
 /** Stands in for a missing limit, so that all sizes are finite. */
 const limitBytesMax = 2 ** 50;
 

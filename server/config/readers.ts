@@ -120,6 +120,7 @@ export const startupSettings = {
   "config/memory_settings.ts": ["storageMemory", "memoryLimit"],
   "config/open_files.ts": ["tableFilesMax"],
   "etcd/port.ts": ["etcdListen", "etcdConnectionsMax"],
+  "listeners.ts": ["httpWorkersAlways"],
   "mod.ts": ["stopTimeout"],
   "threads/front_count.ts": ["httpWorkers"],
 } as const satisfies Record<string, readonly SettingName[]>;

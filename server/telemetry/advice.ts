@@ -16,13 +16,15 @@ export interface ThreadView extends ThreadLoad {
   readonly sizeBytes?: number;
   /** Only of a front. */
   readonly restartCount?: number;
+  /** Only of a front, which runs while the load needs it. */
+  readonly isStopped?: boolean;
 }
 
 /** The load of a node. */
 export interface MachineLoad {
   readonly threads: readonly Pick<
     ThreadView,
-    "name" | "kind" | "busyRatio" | "waitRatio" | "ledShardCount"
+    "name" | "kind" | "busyRatio" | "waitRatio" | "ledShardCount" | "isStopped"
   >[];
   /** Cores that the process may use, and those that it has used lately. */
   readonly cores: { readonly count: number; readonly busy: number };
@@ -70,6 +72,10 @@ export function adviceOf({ threads, cores, holdsData, hotRatio }: MachineLoad): 
   if (!holdsData) return `${full.name} is saturated: add nodes, or connect clients to data nodes`;
   if (fronts.length === 0) {
     return `${full.name} is saturated, but cores are idle: start with --http-workers 2`;
+  }
+  if (fronts.every(({ isStopped }) => isStopped)) {
+    return `${full.name} is saturated, and the HTTP workers are stopped: they need requests on ` +
+      "several connections, and free memory";
   }
   const more = `start with --data-threads ${data.length + 1}`;
   if (full.ledShardCount !== 1) return `${full.name} is saturated: ${more}`;

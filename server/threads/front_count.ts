@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { memoryLimitOf } from "../config/memory_settings.ts";
 import { ConfigError, type ServerConfig } from "../config/config.ts";
-import { frontModule } from "./fronts.ts";
+import { frontModule } from "./front_thread.ts";
 
 /** A request costs a front about four times what it costs a data thread. More would only wait. */
 const frontsPerDataThread = 4;

@@ -87,6 +87,13 @@ export interface HostedFront {
 
 /** Time for which a question waits for a busy front. */
 const askMsMax = 400;
+const noLoad: ThreadLoad = {
+  cpuSeconds: 0,
+  requestCount: 0,
+  busyRatio: 0,
+  waitRatio: 0,
+  delayMs: 0,
+};
 
 /** Serves the fronts of a node. */
 export class FrontHost implements FrontsView {
@@ -129,14 +136,13 @@ export class FrontHost implements FrontsView {
     });
     port.handle("log", (line: Parameters<Logger["log"]>) => logger.log(...line));
     port.handle("audit", (ended: Parameters<Audit["saw"]>[0]) => server.audit.saw(ended));
-    const { cpuSeconds = 0, requestCount = 0, restartCount = -1 } = this.#threads.get(number) ?? {};
-    const see = (
-      load: ThreadLoad = { cpuSeconds: 0, requestCount: 0, busyRatio: 0, waitRatio: 0, delayMs: 0 },
-    ) =>
-      this.#threads.set(number, {
-        ...{ name: `front${number}`, kind: "front", ...load, restartCount: restartCount + 1 },
+    const { cpuSeconds = 0, requestCount = 0 } = this.#threads.get(number) ?? {};
+    const see = (load: ThreadLoad = noLoad) =>
+      this.#show(number, {
+        ...load,
         cpuSeconds: cpuSeconds + load.cpuSeconds,
         requestCount: requestCount + load.requestCount,
+        isStopped: false,
       });
     see();
     port.handle("figures", (figures: Figures) => {
@@ -155,10 +161,19 @@ export class FrontHost implements FrontsView {
     port.note("state", { ...this.#told, ...this.#time(), map: this.#map() } satisfies StateNote);
     port.onClose(() => {
       this.fronts.delete(port);
-      see(front.figures?.load && { ...front.figures.load, busyRatio: 0, waitRatio: 0 });
+      this.showStopped(number);
       commons.release(number);
     });
     return front;
+  }
+
+  /** Lists a front among the threads while it does not run. */
+  showStopped(number: number): void {
+    this.#show(number, { busyRatio: 0, waitRatio: 0, delayMs: 0, isStopped: true });
+  }
+
+  countFailure(number: number): void {
+    this.#show(number, { restartCount: (this.#threads.get(number)?.restartCount ?? 0) + 1 });
   }
 
   /** Takes other tokens from flag and file. */
@@ -218,6 +233,11 @@ export class FrontHost implements FrontsView {
 
   hot(): Promise<readonly HotNames[]> {
     return this.#askAll("hot");
+  }
+
+  #show(number: number, change: Partial<ThreadView>): void {
+    const first = { name: `front${number}`, kind: "front", ...noLoad, restartCount: 0 } as const;
+    this.#threads.set(number, { ...first, ...this.#threads.get(number), ...change });
   }
 
   /** Returns the answers of the fronts that give one soon. */

@@ -9,24 +9,43 @@ import { garbageChecks, onBrokenInvariant, ServingClock } from "../../storage/en
 import { garbageBound, garbageLimits, withReserved } from "../admission/garbage_bound.ts";
 import { heapRelease } from "../admission/heap_release.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
-import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
+import type { ListenerTls } from "../http/api_listener.ts";
+import { type DrainLimits, SharedListener } from "../http/shared_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
+import { protocolVersionMax } from "../node/mod.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
 import { Front } from "./front.ts";
 import type { FrontSetup } from "./front_host.ts";
+import { type ThreadSample, threadSampler } from "./worker_demand.ts";
 import { Port, type PortEnd } from "../channels/port.ts";
 
 /** The one message to the thread. */
 export interface FrontStart {
+  /** Identifies the release that the main thread runs. */
+  readonly protocol: number;
   readonly setup: FrontSetup;
   /** One for each data thread. */
   readonly ends: readonly PortEnd[];
   readonly address: { readonly hostname: string; readonly port: number };
+  readonly tls: ListenerTls;
+  readonly limits: DrainLimits;
+}
+
+/** The answer to a beat of the main thread. */
+export interface FrontReport {
+  readonly sample: ThreadSample;
+  readonly isAccepting: boolean;
+  /** True if ending the thread would affect no client. */
+  readonly isUnused: boolean;
 }
 
 const figuresMs = 100;
 
-function run({ setup, ends, address }: FrontStart): void {
+function run({ protocol, setup, ends, address, tls, limits }: FrontStart): void {
+  // A worker may start long after the main thread, and after an upgrade has been installed.
+  if (protocol !== protocolVersionMax) {
+    throw new Error("Another release has replaced the program's files: restart the node");
+  }
   const clock = new ServingClock();
   const onFatal = (error: unknown) => {
     front.tellFigures();
@@ -35,7 +54,8 @@ function run({ setup, ends, address }: FrontStart): void {
   };
   const ports = ends.map((end) => new Port(end, onFatal));
   const [port] = ports;
-  const front = new Front({ setup, ports, clock, meter: new ThreadMeter(clock), onFatal });
+  const meter = new ThreadMeter(clock);
+  const front = new Front({ setup, ports, clock, meter, onFatal });
   const { bodies, admission: { memory }, context: { logger, commons } } = front.server;
   // A port may be in the middle of a message.
   onBrokenInvariant((error) => queueMicrotask(() => onFatal(error)));
@@ -61,25 +81,43 @@ function run({ setup, ends, address }: FrontStart): void {
   }, figuresMs);
 
   let hasDescriptors = true;
-  let listener: Promise<ApiListener>;
+  const listener = new SharedListener({
+    ...address,
+    tls,
+    clock,
+    limits,
+    directory: "",
+    reserve: { fill: () => hasDescriptors, release: () => false },
+    handle: keepEventSources(front.handle),
+    isOutOfMemory: () => memory.mustDropConnections(clock.monotonicMs()),
+    setNoDelay: () => port.note("set_no_delay", address.port),
+    logger: () => logger,
+    onClosed: () => bodies.listenerClosedAtMs = clock.monotonicMs(),
+  });
+  const sample = threadSampler(listener, meter, clock);
+  let listening: Promise<void> | undefined;
   port.handle("descriptors", (has: boolean) => hasDescriptors = has);
-  port.handle("listen", async (tls: ListenerTls) => {
-    const reserve = { fill: () => hasDescriptors, release: () => false };
-    const isOutOfMemory = (): boolean => memory.mustDropConnections(clock.monotonicMs());
-    const options = { ...address, tls, reserve, isOutOfMemory, directory: "", isShared: true };
-    const handle = keepEventSources(front.handle);
-    const setNoDelay = (): void => port.note("set_no_delay", address.port);
-    listener = front.ready
-      .then(() => new ApiListener({ ...options, handle, setNoDelay, logger: () => logger }));
-    await listener;
+  port.handle("listen", () => listening = front.ready.then(() => listener.accept()));
+  port.handle("beat", (isWanted: boolean): FrontReport => {
+    try {
+      if (isWanted) listener.accept();
+      else listener.drain(true);
+    } catch {
+      // The main thread accepts meanwhile, and the next beat tries again.
+    }
+    front.tellFigures();
+    const isUnused = listener.isClosed && front.isUnused;
+    return { sample: sample(), isAccepting: listener.isAccepting, isUnused };
   });
   port.handle("renew", async (tls: ListenerTls) => {
+    await listening;
     bodies.listenerClosedAtMs = Infinity;
-    await (await listener).renew(tls).finally(() =>
-      bodies.listenerClosedAtMs = clock.monotonicMs()
-    );
+    await listener.renew(tls).finally(() => bodies.listenerClosedAtMs = clock.monotonicMs());
   });
-  port.handle("shutdown", async () => await (await listener).shutdown());
+  port.handle("shutdown", async () => {
+    await listening;
+    await listener.shutdown();
+  });
   port.handle("idle", () => front.idle());
 }
 

@@ -1,265 +1,262 @@
 /**
- * The listener of a node with fronts: Workers that share the port of the API.
+ * The listener of a node that may use HTTP workers ("fronts"), which share the port of the API with the main thread.
  *
- * The main thread stands in while no front listens: during the start, and when the last one has ended. So the port
- * is never left to another program.
+ * The main thread serves until `worker_demand.ts` wants workers. On each beat, this class then moves towards that
+ * decision: it starts the workers and drains the main thread, or the reverse (`http/shared_listener.ts`). A thread
+ * drains only while another accepts, so the port is never closed, nor left to another program.
  *
- * A front that ends is started anew, after a pause if it has not lived long. The runtime cannot end a thread that
- * hangs in a loop, and its socket would go on taking clients. So a front that stays silent ends the process.
+ * A worker that fails is started again, after a pause if it has not lived long. The runtime cannot end a thread that
+ * hangs in a loop, and its socket would go on taking clients. So a worker that stays silent ends the process.
  *
  * File descriptors belong to the process. The main thread alone holds the reserve, and tells when it cannot.
  *
  * @module
  */
 import { hasRoomForThread, type JobState, mayConnect } from "../../storage/env/mod.ts";
-import { ApiListener, type ApiListenerOptions, type ListenerTls } from "../http/api_listener.ts";
-import { setNoDelay } from "../http/no_delay.ts";
+import type { PortEnd } from "../channels/port.ts";
+import { workerBytes } from "../config/memory_plan.ts";
+import type { ApiListenerOptions, ListenerTls } from "../http/api_listener.ts";
+import { SharedListener } from "../http/shared_listener.ts";
 import type { RequestServer } from "../pipeline/request_server.ts";
 import type { FrontHost } from "./front_host.ts";
-import type { FrontStart } from "./front_worker.ts";
-import { asUrgent, closePort, Port, type PortEnd, portEnds } from "../channels/port.ts";
+import { FrontThread } from "./front_thread.ts";
+import { demandLimits, type ThreadSample, threadSampler, WorkerDemand } from "./worker_demand.ts";
 
-/** The module of a front's thread. */
-export const frontModule: URL = new URL("./front_worker.ts", import.meta.url);
-
-/** The parts of an open node that its fronts need. */
+/** The parts of an open node that its workers need. */
 export interface FrontsConfig {
+  /** The most workers that may run. */
   readonly count: number;
+  /** If true, they serve all requests whatever the load. */
+  readonly isAlways: boolean;
   readonly host: FrontHost;
-  readonly server: Pick<RequestServer, "context" | "bodies">;
+  readonly server: Pick<RequestServer, "context" | "bodies" | "admission">;
   /** Returns the ends of new ports to the further data threads. */
   moreEnds?(): readonly PortEnd[];
 }
 
-interface Running {
-  readonly port: Port;
-  isListening: boolean;
-  /** Beats since its last answer. Counted, because the whole process may have stood still. */
-  silentCount: number;
+/** The place of one worker. */
+interface Slot {
+  readonly number: number;
+  thread?: FrontThread;
+  /** Set from a failure until the worker listens again. */
+  failure?: { readonly reason: string; readonly pauseMs: number; readonly retryAtMs: number };
 }
 
 const lookMs = 100;
-const beatMs = 1_000;
 /** Longer than the largest batch takes on a busy machine. */
-const silentCountMax = 30;
+const silentMsMax = 30_000;
 const pauseMsMin = 100;
-/** Also the time after which a front has lived long. */
+/** Also the time after which a worker has lived long. */
 const pauseMsMax = 10_000;
+/** How long a start waits for the main thread's socket to close. */
+const closeMsMax = 1_000;
 
 /** Listens until it is shut down, as an `ApiListener` does. */
 export class Fronts {
   readonly address: Deno.NetAddr;
   readonly #options: ApiListenerOptions;
-  readonly #running = new Set<Running>();
-  readonly #timers = new Set<ReturnType<typeof setTimeout>>();
-  /** Listeners of the main thread that still answer requests. */
-  readonly #retired = new Set<Promise<void>>();
+  readonly #demand: WorkerDemand = new WorkerDemand();
+  readonly #main: SharedListener;
+  readonly #timers: ReturnType<typeof setInterval>[] = [];
+  #slots: readonly Slot[] = [];
   #config: FrontsConfig | undefined;
-  #standIn: ApiListener | undefined;
   #tls: ListenerTls;
   #hasDescriptors = true;
   #isStopping = false;
-  #endReason: string | undefined;
 
   /** @throws if it cannot listen. */
   constructor(options: ApiListenerOptions) {
-    const { hostname, port, tls } = options;
-    // A socket that shares its port would not notice another node with fronts.
-    const sole = Deno.listen({ hostname, port });
-    this.address = sole.addr;
+    // A socket that shares its port would not notice another node with workers.
+    const sole = Deno.listen({ hostname: options.hostname, port: options.port });
+    const { hostname, port } = this.address = sole.addr;
     sole.close();
     this.#options = options;
-    this.#tls = tls;
-    this.#standIn = this.#listen();
-    this.#timers.add(setInterval(() => this.#look(), lookMs));
+    this.#tls = options.tls;
+    this.#main = new SharedListener({
+      ...options,
+      // Listening on a name blocks the thread for a DNS lookup.
+      hostname: mayConnect(hostname, port) ? hostname : options.hostname,
+      port,
+      reserve: { fill: () => this.#hasDescriptors, release: () => false },
+      clock: { monotonicMs: () => performance.now() },
+      limits: demandLimits,
+      onClosed: () => {
+        const server = this.#config?.server;
+        if (server) server.bodies.listenerClosedAtMs = server.context.clock.monotonicMs();
+      },
+    });
+    this.#main.accept();
+    this.#timers.push(setInterval(() => this.#look(), lookMs));
   }
 
-  /** Fails while a front that has ended is not listening again. */
+  /** Fails while a worker that is wanted has failed, and is not listening again. */
   get job(): JobState {
-    const listeningCount = [...this.#running].filter(({ isListening }) => isListening).length;
-    return listeningCount < (this.#config?.count ?? 0) ? { failure: this.#endReason } : {};
+    const failure = this.#slots.find(({ failure }) => failure !== undefined)?.failure;
+    return this.#isWanted && failure !== undefined ? { failure: failure.reason } : {};
   }
 
-  /** Starts the fronts. Resolves once all listen. @throws if one cannot. */
+  /** Begins to use workers. With `isAlways`, it resolves once they all listen. @throws if one of those cannot. */
   async start(config: FrontsConfig): Promise<void> {
+    const { count, isAlways, host, server: { context: { clock, meter } } } = config;
     this.#config = config;
-    if (config.count === 0) return;
-    this.#timers.add(setInterval(() => this.#beat(config), beatMs));
-    await Promise.all(
-      Array.from({ length: config.count }, (_, at) => this.#start(config, at + 1, 0)),
-    );
-    this.#retire();
-    // Its socket closes a moment later, and would reset a client that comes at once. Its requests may last.
+    if (count === 0 || meter === undefined) return;
+    this.#slots = Array.from({ length: count }, (_, at) => ({ number: at + 1 }));
+    for (const { number } of this.#slots) host.showStopped(number);
+    const sample = threadSampler(this.#main, meter, clock);
+    this.#timers.push(setInterval(() => this.#beat(config, sample()), demandLimits.beatMs));
+    if (!isAlways) return;
+    await Promise.all(this.#slots.map(async (slot) => {
+      const reason = await this.#startThread(config, slot).started;
+      if (reason) throw new Error(`Cannot start HTTP worker ${slot.number}: ${reason}`);
+    }));
+    // The socket closes a moment later, and would reset a client that comes at once. Its requests may last.
     const late = Promise.withResolvers<void>();
-    const timer = setTimeout(late.resolve, beatMs);
-    await Promise.race([Promise.allSettled(this.#retired), late.promise]);
+    const timer = setTimeout(late.resolve, closeMsMax);
+    await Promise.race([this.#main.shutdown(), late.promise]);
     clearTimeout(timer);
   }
 
   /** As `ApiListener.renew`. */
   async renew(tls: ListenerTls): Promise<void> {
     const before = this.#tls;
-    this.#tls = tls;
-    try {
-      await Promise.all([this.#standIn?.renew(tls), this.#askAll("renew", tls)]);
-    } catch (error) {
-      this.#tls = before;
-      throw error;
-    }
+    const renewAll = (to: ListenerTls): Promise<PromiseSettledResult<void>[]> => {
+      this.#tls = to;
+      const asked = this.#threads.map((thread) => thread.ask("renew", to));
+      return Promise.allSettled([this.#main.renew(to), ...asked]);
+    };
+    const refusal = (await renewAll(tls)).find((result) => result.status === "rejected");
+    if (refusal === undefined) return;
+    // A thread that is not listening has not tried the certificate.
+    await renewAll(before);
+    throw refusal.reason;
   }
 
-  /** Accepts no more connections. Resolves once the requests in work are answered. */
+  /** Accepts no more connections. Resolves once the requests in progress are answered. */
   async shutdown(): Promise<void> {
     this.#isStopping = true;
-    for (const timer of this.#timers) clearTimeout(timer);
+    this.#timers.forEach(clearInterval);
     this.#options.reserve.release();
-    await Promise.allSettled([
-      this.#standIn?.shutdown(),
-      ...this.#retired,
-      this.#askAll("shutdown"),
-    ]);
+    await Promise.allSettled([this.#main.shutdown(), this.#askAll("shutdown")]);
   }
 
-  /** Resolves once no request is in work in a front. */
+  /** Resolves once no request is in progress in a worker. */
   async idle(): Promise<void> {
     await this.#askAll("idle");
   }
 
   /** Ends the threads. */
   close(): void {
-    for (const { port } of this.#running) port.close();
+    for (const thread of this.#threads) thread.stop();
   }
 
-  /** Starts one front. @param pauseMs The pause that was made before it. */
-  async #start(config: FrontsConfig, number: number, pauseMs: number): Promise<void> {
-    const { clock, logger, onFatal } = config.server.context;
-    const [own, other] = portEnds();
-    const port = new Port(own, onFatal);
-    const running: Running = { port, isListening: false, silentCount: 0 };
-    const ends = [other, ...config.moreEnds?.() ?? []];
-    const { setup } = config.host.add(port, number);
-    const startMs = clock.monotonicMs();
-    const worker = new Worker(frontModule, { type: "module", name: `front ${number}` });
-    let reason = "its channel was closed";
-    this.#running.add(running);
-    port.handle("failed", (told: string) => reason = told);
-    port.handle("set_no_delay", setNoDelay);
-    worker.onerror = (event) => {
-      // Otherwise it would end the process as an unhandled error.
-      event.preventDefault();
-      reason = event.message;
-      closePort(own);
-    };
-    port.onClose(() => {
-      this.#running.delete(running);
-      if (!this.#isStopping) {
-        const isShort = clock.monotonicMs() - startMs < pauseMsMax;
-        const nextMs = Math.min(pauseMsMax, isShort ? 2 * pauseMs || pauseMsMin : 0);
-        this.#endReason = reason;
-        logger.log("error", "front_ended", { front: number, reason, pauseMs: nextMs });
-        this.#standInIfNeeded();
-        this.#startAfter(config, number, nextMs);
-      }
-      worker.terminate();
-      ends.forEach(closePort);
-    });
-    const { hostname, port: portNumber } = this.address;
-    worker.postMessage(
-      { setup, ends, address: { hostname, port: portNumber } } satisfies FrontStart,
-    );
-    try {
-      await port.call("listen", this.#tls);
-    } catch (error) {
-      if (!port.isClosed) reason = error instanceof Error ? error.message : String(error);
-      port.close();
-      throw new Error(`Cannot start HTTP worker ${number}: ${reason}`);
+  get #threads(): readonly FrontThread[] {
+    return this.#slots.flatMap(({ thread }) => thread ?? []);
+  }
+
+  get #isWanted(): boolean {
+    return this.#config?.isAlways === true || this.#demand.isWanted;
+  }
+
+  #beat(config: FrontsConfig, sample: ThreadSample): void {
+    const { logger, onFatal } = config.server.context;
+    const wasWanted = this.#isWanted;
+    this.#demand.update(sample, this.#threads.flatMap(({ sample }) => sample ?? []));
+    if (this.#isWanted !== wasWanted) {
+      logger.log("info", wasWanted ? "http_workers_stopping" : "http_workers_starting");
     }
-    running.isListening = true;
+    this.#reconcile(config);
     config.host.tell();
-  }
-
-  #startAfter(config: FrontsConfig, number: number, pauseMs: number): void {
-    const timer = setTimeout(() => {
-      this.#timers.delete(timer);
-      // The runtime ends the process if a thread finds no file descriptor at its start.
-      if (!this.#hasDescriptors || !hasRoomForThread(this.#options.directory)) {
-        return this.#startAfter(config, number, pauseMs || pauseMsMin);
+    for (const thread of this.#threads) {
+      if (thread.silentCount * demandLimits.beatMs > silentMsMax) {
+        onFatal(new Error(`An HTTP worker has been unresponsive for ${silentMsMax / 1e3} seconds`));
       }
-      this.#start(config, number, pauseMs).then(() => {
-        config.server.context.logger.log("info", "front_started", { front: number });
-        this.#retire();
-      }, () => {});
-    }, pauseMs);
-    this.#timers.add(timer);
-  }
-
-  #listen(): ApiListener {
-    const reserve = { fill: () => this.#hasDescriptors, release: () => false };
-    const { hostname: bound, port } = this.address;
-    // Listening on a name blocks the thread for a DNS lookup.
-    const hostname = mayConnect(bound, port) ? bound : this.#options.hostname;
-    const options = { ...this.#options, hostname, port };
-    return new ApiListener({ ...options, tls: this.#tls, reserve, isShared: true });
-  }
-
-  get #isServed(): boolean {
-    return [...this.#running].some(({ isListening }) => isListening);
-  }
-
-  #standInIfNeeded(): void {
-    try {
-      if (!this.#isServed) this.#standIn ??= this.#listen();
-    } catch {
-      // The next look tries again.
+      thread.beat(this.#isWanted || !this.#main.isAccepting);
     }
   }
 
-  /** Leaves the port to the fronts. */
-  #retire(): void {
-    if (this.#standIn === undefined || this.#config === undefined) return;
-    if (!this.#isServed || this.#isStopping) return;
-    const { bodies, context: { clock } } = this.#config.server;
-    const ended: Promise<void> = this.#standIn.shutdown().finally(() =>
-      this.#retired.delete(ended)
+  /** Starts the next worker that is missing, and lets the main thread accept or drain. */
+  #reconcile(config: FrontsConfig): void {
+    if (this.#isStopping) return;
+    const isStarting = (): boolean => this.#threads.some((thread) => thread.isStarting);
+    // One at a time, so that the memory of each is known before the next.
+    const slot = this.#isWanted && !isStarting() ? this.#slotToStart(config) : undefined;
+    if (slot !== undefined) this.#startThread(config, slot);
+    if (!this.#isWanted || !this.#threads.some(({ isAccepting }) => isAccepting)) {
+      this.#acceptOnMain();
+    } else if (isStarting()) {
+      // Connections that moved now would all go to the first worker.
+    } else if (config.isAlways) this.#main.close();
+    else this.#main.drain(false);
+  }
+
+  #slotToStart({ isAlways, server: { admission, context } }: FrontsConfig): Slot | undefined {
+    const nowMs = context.clock.monotonicMs();
+    const slot = this.#slots.find(({ thread, failure }) =>
+      thread === undefined && nowMs >= (failure?.retryAtMs ?? 0)
     );
-    this.#retired.add(ended);
-    this.#standIn = undefined;
-    bodies.listenerClosedAtMs = clock.monotonicMs();
+    if (slot === undefined) return undefined;
+    // Loading a worker's modules takes more memory than serving does.
+    const peakBytes = admission.memory.residentBytes(nowMs) + 2 * workerBytes;
+    if (!isAlways && peakBytes > admission.memory.plan.resident.throttle) return undefined;
+    // The runtime ends the process if a thread finds no file descriptor at its start.
+    return this.#hasDescriptors && hasRoomForThread(this.#options.directory) ? slot : undefined;
+  }
+
+  #startThread(config: FrontsConfig, slot: Slot): FrontThread {
+    const { clock, logger, onFatal } = config.server.context;
+    const { number, failure: lastFailure } = slot;
+    const startMs = clock.monotonicMs();
+    const onEnded = (reason: string | undefined): void => {
+      slot.thread = undefined;
+      if (this.#isStopping) return;
+      if (reason === undefined) return logger.log("info", "front_stopped", { front: number });
+      const nowMs = clock.monotonicMs();
+      const pauseMs = nowMs - startMs >= pauseMsMax
+        ? 0
+        : Math.min(pauseMsMax, 2 * (lastFailure?.pauseMs ?? 0) || pauseMsMin);
+      slot.failure = { reason, pauseMs, retryAtMs: nowMs + pauseMs };
+      config.host.countFailure(number);
+      logger.log("error", "front_ended", { front: number, reason, pauseMs });
+      if (!this.#threads.some(({ isAccepting }) => isAccepting)) this.#acceptOnMain();
+    };
+    const thread = slot.thread = new FrontThread({
+      number,
+      host: config.host,
+      address: this.address,
+      tls: this.#tls,
+      limits: demandLimits,
+      moreEnds: config.moreEnds?.() ?? [],
+      onFatal,
+      onEnded,
+    });
+    thread.started.then(() => {
+      if (thread.isStarting) return;
+      slot.failure = undefined;
+      const isExpected = config.isAlways && lastFailure === undefined;
+      if (!isExpected) logger.log("info", "front_started", { front: number });
+      this.#reconcile(config);
+    }).catch(onFatal);
+    return thread;
+  }
+
+  #acceptOnMain(): void {
+    try {
+      this.#main.accept();
+    } catch {
+      // The next beat tries again.
+    }
   }
 
   #look(): void {
     const { reserve, directory } = this.#options;
     const had = this.#hasDescriptors;
     this.#hasDescriptors = reserve.fill(directory);
-    if (this.#hasDescriptors) this.#standInIfNeeded();
-    else reserve.release();
+    if (!this.#hasDescriptors) reserve.release();
     if (had === this.#hasDescriptors) return;
-    for (const { port } of this.#running) port.note("descriptors", this.#hasDescriptors);
+    for (const thread of this.#threads) thread.tellDescriptors(this.#hasDescriptors);
   }
 
-  #beat({ host, server }: FrontsConfig): void {
-    host.tell();
-    for (const running of this.#running) {
-      if (!running.isListening) continue;
-      running.port.call("tell_figures", undefined, asUrgent).then(
-        () => running.silentCount = 0,
-        () => {},
-      );
-      if (++running.silentCount <= silentCountMax) continue;
-      server.context.onFatal(
-        new Error(`An HTTP worker has been unresponsive for ${silentCountMax} seconds`),
-      );
-    }
-  }
-
-  /** Calls all fronts. One that ends meanwhile is no failure. */
-  async #askAll(name: string, data?: unknown): Promise<void> {
-    await Promise.all(
-      [...this.#running].map(({ port }) =>
-        port.call(name, data, asUrgent).catch((error) => {
-          if (!port.isClosed) throw error;
-        })
-      ),
-    );
+  async #askAll(name: "shutdown" | "idle"): Promise<void> {
+    await Promise.all(this.#threads.map((thread) => thread.ask(name)));
   }
 }

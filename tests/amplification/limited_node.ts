@@ -75,7 +75,7 @@ export class LimitedNode implements Subject, AsyncDisposable {
         "--http-workers": `${workerCount}`,
         "--retention": "1h",
         "--shards": `${shardCount}`,
-      }).flat(),
+      }).flat().concat("--http-workers-always"),
     });
     this.ending = undefined;
     server.ended.then((code) => this.ending = `exit code ${code}: ${this.#lines.at(-1)}`);

@@ -105,6 +105,6 @@ function request() return pool[math.random(#pool)] end`,
     name: "64 kB transactions, --http-workers 2",
     script: large.script,
     shardCount: 4,
-    flags: ["--http-workers", "2"],
+    flags: ["--http-workers-always", "--http-workers", "2"],
   },
 ];

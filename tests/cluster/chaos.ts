@@ -89,7 +89,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     arguments: [
       ...features?.arguments ?? [],
       ...["--memtable-size", String(memtableSizeBytes), "--replicas", String(replicaCount)],
-      ...["--http-workers", String(frontCount)],
+      ...["--http-workers-always", "--http-workers", String(frontCount)],
       ...(hasArchive ? ["--archive", `file://${directory}/archive`] : []),
     ],
   });

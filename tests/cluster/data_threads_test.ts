@@ -128,7 +128,7 @@ Deno.test(
       await until("the writes", () => Promise.resolve(count >= endCount), { pollMs: 7 });
       await node.kill();
       await writing;
-      await start(node, ["--http-workers", writeCount === 5 ? "2" : "0"]);
+      await start(node, ["--http-workers-always", "--http-workers", writeCount === 5 ? "2" : "0"]);
       const found = Number(await valueOfAll(node));
       ok(found === count || found === count + 1, `${found} after ${count}`);
     }
@@ -253,7 +253,7 @@ Deno.test("All threads of a node keep serving while its stop waits for the quoru
   const cluster = await ClusterProcesses.start({
     directory: Deno.makeTempDirSync({ prefix: "ankylo_threads_" }),
     ...{ nodeCount: 3, shardCount: 2, threadCount: 2, isDirect: true },
-    arguments: ["--http-workers", "1", "--stop-quorum-wait", "3m"],
+    arguments: ["--http-workers-always", "--http-workers", "1", "--stop-quorum-wait", "3m"],
   });
   try {
     const [first, second, third] = cluster.nodes;

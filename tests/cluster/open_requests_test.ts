@@ -84,7 +84,7 @@ const kinds: Readonly<Record<string, Kind>> = {
 
 const setups: Readonly<Record<string, readonly string[]>> = {
   "one shard": ["--http-workers", "0"],
-  "2 workers": ["--http-workers", "2"],
+  "2 workers": ["--http-workers-always", "--http-workers", "2"],
   "64 shards": ["--http-workers", "0", "--shards", "64"],
 };
 

@@ -60,7 +60,13 @@ for (const [fronts, limitMebibytes] of [["0", 512], ["2", 768]] as const) {
     { ignore: !(fronts === "0" ? isLongRun : isSweep) },
     () =>
       withServers(
-        ["--memory-limit", `${limitMebibytes}MiB`, "--http-workers", fronts],
+        [
+          "--memory-limit",
+          `${limitMebibytes}MiB`,
+          "--http-workers-always",
+          "--http-workers",
+          fronts,
+        ],
         async (start) => {
           const server = await start();
           const url = `${server.url}/v1/kv/a`;

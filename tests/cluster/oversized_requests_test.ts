@@ -18,7 +18,7 @@ Deno.test({
       isDirect: true,
       argumentsOf: (index) =>
         index === 0
-          ? ["--memory-limit", "400MiB", "--http-workers", "1"]
+          ? ["--memory-limit", "400MiB", "--http-workers-always", "--http-workers", "1"]
           : ["--memory-limit", "400MiB"],
     });
     try {

@@ -35,6 +35,7 @@ function withSavedCommand(
         program: "sh",
         environment: {
           PATH: searchPath,
+          ANKYLO_HTTP_WORKERS_ALWAYS: "true",
           checkout,
           data,
           archive,

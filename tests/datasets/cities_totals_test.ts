@@ -39,7 +39,7 @@ Deno.test({
     stack.defer(() => Deno.remove(dataDirectory, { recursive: true }));
     const server = await ServerProcess.start({
       dataDirectory,
-      arguments: ["--shards", "4", "--http-workers", "1"],
+      arguments: ["--shards", "4", "--http-workers-always", "--http-workers", "1"],
     });
     stack.defer(() => server.kill());
     const postgres = await startPostgres();

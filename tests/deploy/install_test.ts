@@ -178,7 +178,15 @@ async function useSavedCommand(cwd: string): Promise<void> {
     ...["--no-prompt", "--allow-net=127.0.0.1", "--allow-env=ANKYLO_*"],
     ...[`--allow-read=${[data, ...threads]}`, `--allow-write=${data}`],
     "--allow-sys=statfs,osUptime,systemMemoryInfo,cpus",
-    ...[`${lib}/main.mjs`, "serve", "--data-dir", data, "--http-workers", "1"],
+    ...[
+      `${lib}/main.mjs`,
+      "serve",
+      "--data-dir",
+      data,
+      "--http-workers-always",
+      "--http-workers",
+      "1",
+    ],
     ...["--listen", "127.0.0.1:0", "--etcd-listen", `127.0.0.1:${freePorts(1)[0]}`],
   ], { directory: cwd });
   ok(await node.ready, node.lines.join("\n"));

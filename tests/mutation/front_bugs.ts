@@ -10,6 +10,20 @@ const tests = ["tests/server/threads/front_test.ts"];
 /** Every one of them. */
 export const frontBugs: readonly PlantedBug[] = [
   {
+    name: "a draining thread closes its listener during an upload",
+    file: "server/http/shared_listener.ts",
+    find: "this.#pendingCount === 0 && ",
+    replace: "",
+    tests: ["tests/server/threads/handover_test.ts"],
+  },
+  {
+    name: "a worker ends although it still serves a stream",
+    file: "server/threads/front_worker.ts",
+    find: "listener.isClosed && front.isUnused",
+    replace: "!isWanted",
+    tests: ["tests/server/threads/handover_test.ts"],
+  },
+  {
     name: "a front does not wait for a change that it has not heard of",
     file: "server/threads/front_host.ts",
     find: "if (news.length > 0) commons.changeCount++;",

@@ -27,7 +27,15 @@ Deno.test({
       write(sound);
       const node = new RunningProcess([
         ...["run", "-A", "--no-check", "--preload", "./tests/server/blocked_front.ts"],
-        ...["server/main.ts", "serve", "--data-dir", `${folder}/data`, "--http-workers", "1"],
+        ...[
+          "server/main.ts",
+          "serve",
+          "--data-dir",
+          `${folder}/data`,
+          "--http-workers-always",
+          "--http-workers",
+          "1",
+        ],
         ...["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--audit", "all"],
         ...["--tls-cert", `${folder}/cert`, "--tls-key", `${folder}/key`, "--cert-warning", "1h"],
         ...["--access-token-file", `${folder}/tokens`, "--cluster-secret-file", `${folder}/secret`],

@@ -89,7 +89,10 @@ Deno.test(
     const { breakInvariant, terminated } = interceptWorkers(stack);
     const fatal: unknown[] = [];
     const onFatal = (error: unknown): void => void fatal.push(error);
-    const server = await startServer(stack, { flags: { httpWorkers: "1" }, onFatal });
+    const server = await startServer(stack, {
+      flags: { httpWorkersAlways: true, httpWorkers: "1" },
+      onFatal,
+    });
     breakInvariant();
     await terminated;
     deepEqual(fatal, []);

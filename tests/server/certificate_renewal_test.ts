@@ -37,7 +37,7 @@ Deno.test({
       ok(await a.ready, a.lines.join("\n"));
       await using b = start("b", [
         ...["--listen", apiB, "--peer-listen", "127.0.0.1:0", "--join", peerA],
-        ...["--http-workers", "2", "--data-threads", "2"],
+        ...["--http-workers-always", "--http-workers", "2", "--data-threads", "2"],
       ]);
       ok(await b.ready, b.lines.join("\n"));
       const get = async (address: string, path: string) => {

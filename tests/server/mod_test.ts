@@ -325,7 +325,13 @@ const withWorkers = { ignore: !isLongRun || Deno.build.os !== "linux" };
 async function unstarted(fronts = "1") {
   const dataDir = await Deno.makeTempDir();
   const addresses = { listen: "127.0.0.1:0", peerListen: "127.0.0.1:0" };
-  const flags = { dataDir, ...addresses, logLevel: "error", httpWorkers: fronts };
+  const flags = {
+    dataDir,
+    ...addresses,
+    logLevel: "error",
+    httpWorkersAlways: true,
+    httpWorkers: fronts,
+  };
   const server = createServer({ config: readConfig({ flags }) });
   const end = () => server.stop().finally(() => Deno.remove(dataDir, { recursive: true }));
   return { server, [Symbol.asyncDispose]: end };
@@ -354,7 +360,7 @@ Deno.test("createServer() hears and stops fronts whose ports are full", withWork
     call: {
       value(this: Port, ...args: Parameters<Port["call"]>) {
         const answer = before.call.value?.apply(this, args);
-        if (args[0] === "tell_figures") beat.resolve(answer);
+        if (args[0] === "beat") beat.resolve(answer);
         return answer;
       },
     },
@@ -367,14 +373,12 @@ Deno.test("createServer() hears and stops fronts whose ports are full", withWork
 });
 
 Deno.test(
-  "createServer() serves without the fronts of auto if they cannot start",
+  "createServer() fails if workers that must always serve cannot start",
   withWorkers,
   async () => {
     const { Worker } = globalThis;
     using undo = new DisposableStack();
     undo.defer(() => Object.assign(globalThis, { Worker }));
-    undo.defer(() => Reflect.deleteProperty(navigator, "hardwareConcurrency"));
-    Object.defineProperty(navigator, "hardwareConcurrency", { value: 3, configurable: true });
     // As in a compiled program that has left their module out.
     globalThis.Worker = class extends Worker {
       constructor(module: string | URL, options?: WorkerOptions) {
@@ -383,10 +387,6 @@ Deno.test(
     };
     await using refused = await unstarted("1");
     await rejects(refused.server.start(), /Cannot start HTTP worker 1/);
-    await using node = await unstarted("auto");
-    await node.server.start();
-    const put = await fetch(`${node.server.url}/v1/kv/a`, { method: "PUT", body: "1" });
-    match(await put.text(), /versionstamp/);
   },
 );
 

@@ -251,7 +251,10 @@ function dataSizeBytes({ threads }: NodeStatus): number | null {
 
 function threadText(thread: ThreadView): string {
   const { name, busyRatio, delayMs, cpuSeconds, requestCount, restartCount } = thread;
-  return `thread ${visible(name)}: ${Math.round(busyRatio * 100)} % busy, delay ${delayMs} ms, ` +
+  const load = thread.isStopped === true
+    ? "stopped until needed"
+    : `${Math.round(busyRatio * 100)} % busy, delay ${delayMs} ms`;
+  return `thread ${visible(name)}: ${load}, ` +
     `${grouped(cpuSeconds, 1)} s of CPU, requests ${grouped(requestCount)}` +
     (restartCount ? `, restarts ${restartCount}` : "");
 }

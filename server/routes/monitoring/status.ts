@@ -96,6 +96,7 @@ export const statusSchema = objectSchema("Status", {
     "ledShardCount?": described("integer", "Set on a data thread"),
     "sizeBytes?": described("integer", "Tables and memtables of a data thread with a shard"),
     "restartCount?": described("integer", "Set on an HTTP worker thread"),
+    "isStopped?": described("boolean", "Set on an HTTP worker thread, which runs only under load"),
   })),
   cores: objectSchema("Cores", {
     count: described("integer", "Cores that the process may use"),

@@ -111,7 +111,9 @@ export class Setup {
         return plain(await this.#node(["--shards", "4", "--data-threads", "2", ...this.#patient]));
       case "HTTP workers":
         // With a connection for each request, consecutive requests reach different threads.
-        return plain(await this.#node(["--http-workers", "2"]), { poolMaxIdlePerHost: 0 });
+        return plain(await this.#node(["--http-workers-always", "--http-workers", "2"]), {
+          poolMaxIdlePerHost: 0,
+        });
       case "follower": {
         const [first, second] = await this.#pair([]);
         // A read waits for the election.

@@ -97,7 +97,9 @@ export async function withNode(
   const folder = await Deno.makeTempDir({ prefix: "ankylo_cli_" });
   // A node with a logger of its own could have none.
   const hasFronts = ways.frontCount > 0;
-  const fronts = hasFronts ? { httpWorkers: String(ways.frontCount), logLevel: "error" } : {};
+  const fronts = hasFronts
+    ? { httpWorkersAlways: true, httpWorkers: String(ways.frontCount), logLevel: "error" }
+    : {};
   const config = readConfig({
     flags: { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode, ...fronts, ...flags },
   });

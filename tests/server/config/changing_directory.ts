@@ -16,7 +16,14 @@ Deno.writeTextFileSync("tokens", `${oldToken}\n`);
 
 const shared = { listen: "127.0.0.1:0", encryptionKeyFile: "keys", accessTokenFile: "./tokens" };
 const [primary, standby] = [
-  { dataDir: "data", archive: "file:archive", shards: 2, dataThreads: 2, httpWorkers: 1 },
+  {
+    dataDir: "data",
+    archive: "file:archive",
+    shards: 2,
+    dataThreads: 2,
+    httpWorkersAlways: true,
+    httpWorkers: 1,
+  },
   { dataDir: "./standby", follow: "file:archive", httpWorkers: 0 },
 ].map((flags) =>
   createServer({ config: readConfig({ flags: { ...smallNode, ...shared, ...flags } }) })

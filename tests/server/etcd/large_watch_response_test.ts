@@ -24,10 +24,17 @@ async function readUntilEnd({ body }: Response): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-for (const flags of [{ httpWorkers: "0" }, { httpWorkers: "1" }] as const) {
+for (
+  const flags of [{ httpWorkers: "0" }, { httpWorkers: "1" }] as const
+) {
   Deno.test(`watches get the previous values of a large deletion, with ${flags.httpWorkers} HTTP workers`, async () => {
     await using nodes = new Nodes();
-    const node = await nodes.start({ etcdListen: "127.0.0.1:0", shards: "2", ...flags });
+    const node = await nodes.start({
+      etcdListen: "127.0.0.1:0",
+      shards: "2",
+      httpWorkersAlways: "true",
+      ...flags,
+    });
     const etcd = new Gateway(node.etcdUrl, rootToken);
     for (const key of keys) await etcd.put(key, key[2].repeat(900_000));
     const body = toJson({ create_request: { ...prefix("k/"), prev_kv: true } });

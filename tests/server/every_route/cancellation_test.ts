@@ -19,7 +19,7 @@ import { Vocabulary } from "./vocabulary.ts";
 
 const setups: Readonly<Record<string, Record<string, string>>> = {
   "four shards": { shards: "4" },
-  "HTTP workers": { httpWorkers: "2" },
+  "HTTP workers": { httpWorkersAlways: "true", httpWorkers: "2" },
 };
 
 /** Small requests and responses reserve no memory. */

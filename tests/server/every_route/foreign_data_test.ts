@@ -32,7 +32,7 @@ const tokens: Readonly<Record<string, Rights>> = {
 
 const setups: Readonly<Record<string, Record<string, string>>> = {
   "one shard": {},
-  "four shards and HTTP workers": { shards: "4", httpWorkers: "2" },
+  "four shards and HTTP workers": { shards: "4", httpWorkersAlways: "true", httpWorkers: "2" },
   "data threads": { shards: "4", dataThreads: "2" },
 };
 

@@ -49,7 +49,14 @@ Deno.test(
 function start(folder: string, workers: number, denoFlags: string[]) {
   return new RunningProcess([
     ...["run", launcherFlags, "--no-prompt", ...folderPermissions(folder), ...denoFlags],
-    ...["server/main.ts", "serve", "--data-dir", `${folder}/data`, `--http-workers=${workers}`],
+    ...[
+      "server/main.ts",
+      "serve",
+      "--data-dir",
+      `${folder}/data`,
+      `--http-workers=${workers}`,
+      "--http-workers-always",
+    ],
     ...["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"],
     ...["--tls-cert", `${folder}/cert`, "--tls-key", `${folder}/key`],
   ]);

@@ -63,7 +63,11 @@ Deno.test("SharedBody keeps the answers that strangers do not read out of the me
   await withFolder(async (folder) => {
     await Deno.writeTextFile(`${folder}/tokens`, "secret\n");
     // Not three: the system chooses the front of a connection, and the first use of each takes memory.
-    const fronts = ["--http-workers", String(Math.min(1, ways.frontCount))];
+    const fronts = [
+      "--http-workers-always",
+      "--http-workers",
+      String(Math.min(1, ways.frontCount)),
+    ];
     const serve = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`, ...fronts]);
     const residentBytes = () =>
       1_024 *

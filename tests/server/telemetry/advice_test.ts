@@ -6,6 +6,7 @@ interface Case extends Partial<Omit<MachineLoad, "threads">> {
   readonly data: readonly number[];
   readonly fronts?: readonly number[];
   readonly led?: number;
+  readonly isStopped?: boolean;
 }
 
 const cases: readonly (readonly [Case, string | undefined])[] = [
@@ -21,6 +22,10 @@ const cases: readonly (readonly [Case, string | undefined])[] = [
   [
     { data: [0.5], fronts: [0.1, 0.9] },
     "f1 is saturated, but other HTTP workers are not: use more client connections",
+  ],
+  [
+    { data: [0.9], fronts: [0], isStopped: true },
+    "d0 is saturated, and the HTTP workers are stopped: they need requests on several connections, and free memory",
   ],
   [{ data: [0.8, 0.9], fronts: [1] }, "d1 is saturated: start with --data-threads 3"],
   [{ data: [0.9], fronts: [0.5], led: 0 }, "d0 is saturated: start with --data-threads 2"],
@@ -41,9 +46,15 @@ const cases: readonly (readonly [Case, string | undefined])[] = [
 
 for (const [given, want] of cases) {
   Deno.test(`adviceOf() ${JSON.stringify(given)}`, () => {
-    const { data, fronts = [], led: ledShardCount = 4, ...rest } = given;
+    const { data, fronts = [], led: ledShardCount = 4, isStopped, ...rest } = given;
     const of = (kind: "data" | "front", ratios: readonly number[]) =>
-      ratios.map((busyRatio, at) => ({ name: kind[0] + at, kind, busyRatio, ledShardCount }));
+      ratios.map((busyRatio, at) => ({
+        name: kind[0] + at,
+        kind,
+        busyRatio,
+        ledShardCount,
+        isStopped,
+      }));
     const threads = [...of("data", data), ...of("front", fronts)];
     const usual = { cores: { count: 8, busy: 3 }, holdsData: true, hotRatio: 0 };
     equal(adviceOf({ threads, ...usual, ...rest }), want);

@@ -101,6 +101,7 @@ Deno.test("a node whose log nobody reads serves, counts dropped lines, audits an
       "--access-log",
       "--log-level",
       "debug",
+      "--http-workers-always",
       "--http-workers",
       "1",
       "--data-threads",

@@ -11,7 +11,14 @@ Deno.test(
   async () => {
     const dataDir = Deno.makeTempDirSync({ prefix: "ankylo_threads_" });
     const listen = `127.0.0.1:${freePorts(1)[0]}`;
-    const flags = { dataDir, listen, logLevel: "error", httpWorkers: "1", dataThreads: 2 };
+    const flags = {
+      dataDir,
+      listen,
+      logLevel: "error",
+      httpWorkersAlways: true,
+      httpWorkers: "1",
+      dataThreads: 2,
+    };
     const server = createServer({ config: readConfig({ flags }) });
     const client = new PatchClient((url, init) => fetch(url.replace("127.0.0.1", listen), init));
     try {

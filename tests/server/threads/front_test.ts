@@ -198,6 +198,7 @@ async function passWithFronts(count: number, paths: readonly string[]): Promise<
     cwd: new URL("../../../", import.meta.url),
     env: {
       ANKYLO_HTTP_WORKERS: String(count),
+      ANKYLO_HTTP_WORKERS_ALWAYS: "true",
       ...environmentOf(settings),
       NO_COLOR: "1",
       // Else glibc clears the shared memory of each application, of which a test touches a few pages.
@@ -207,7 +208,9 @@ async function passWithFronts(count: number, paths: readonly string[]): Promise<
   const [output, errors] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
   const left = output.replaceAll(/^.* \.\.\. (ok|ignored) \(.*\n/gm, "");
   const quoted = paths.map((path) => `'${path}'`).join(" ");
-  const command = `ANKYLO_HTTP_WORKERS=${count} ${variablesOf(settings)} deno test -A ${quoted}`;
+  const command = `ANKYLO_HTTP_WORKERS=${count} ANKYLO_HTTP_WORKERS_ALWAYS=true ${
+    variablesOf(settings)
+  } deno test -A ${quoted}`;
   ok(success && /^ok \| [1-9]/m.test(output), `Again: ${command}\n${errors}\n${left}`);
 }
 

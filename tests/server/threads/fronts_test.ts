@@ -61,9 +61,15 @@ function untilLogged({ lines }: RunningProcess, event: string, count = 1): Promi
 }
 
 test("Fronts keep their port from a second node, and a stop finishes their requests", async (start) => {
-  const node = start(["--http-workers", "2"]);
+  const node = start(["--http-workers-always", "--http-workers", "2"]);
   const url = await urlOf(node);
-  const second = start(["--http-workers", "1", "--listen", new URL(url).host]);
+  const second = start([
+    "--http-workers-always",
+    "--http-workers",
+    "1",
+    "--listen",
+    new URL(url).host,
+  ]);
   equal(await second.ready, undefined);
   match(second.lines.join(), /the port is in use/);
   const watch = await fetch(`${url}/v1/watch`);
@@ -77,7 +83,7 @@ test("Fronts keep their port from a second node, and a stop finishes their reque
 });
 
 test("Fronts start anew after a failure, and the main thread stands in meanwhile", async (start) => {
-  const node = start(["--http-workers", "1"]);
+  const node = start(["--http-workers-always", "--http-workers", "1"]);
   const url = await urlOf(node);
   await ask(`${url}/v1/kv/a`, { method: "PUT", body: "kept" });
   for (const count of [1, 2]) {
@@ -95,12 +101,20 @@ test("Fronts start anew after a failure, and the main thread stands in meanwhile
 });
 
 test("Fronts start on a node with an archive", async (start, folder) => {
-  const url = await urlOf(start(["--http-workers", "1", "--archive", `file://${folder}/archive`]));
+  const url = await urlOf(
+    start([
+      "--http-workers-always",
+      "--http-workers",
+      "1",
+      "--archive",
+      `file://${folder}/archive`,
+    ]),
+  );
   match(await ask(`${url}/v1/kv/a`, { method: "PUT", body: "1" }), /versionstamp/);
 });
 
 test("Fronts end the process if one hangs", async (start) => {
-  const node = start(["--http-workers", "1"]);
+  const node = start(["--http-workers-always", "--http-workers", "1"]);
   await ask(`${await urlOf(node)}/v1/kv/spin`);
   equal(await node.ended, 70);
   match(node.lines.join(), /An HTTP worker has been unresponsive/);
@@ -116,7 +130,7 @@ test("Fronts all take a new certificate and new tokens", async (start, folder) =
   };
   await write("old");
   const node = start([
-    ...["--http-workers", "2", "--access-token-file", `${folder}/tokens`],
+    ...["--http-workers-always", "--http-workers", "2", "--access-token-file", `${folder}/tokens`],
     ...["--tls-cert", `${folder}/cert`, "--tls-key", `${folder}/key`],
   ]);
   const url = await urlOf(node);

@@ -11,7 +11,12 @@ const orderCount = 2_000;
 const scanCount = 100;
 const setups: Readonly<Record<string, Record<string, string>>> = {
   "one thread": {},
-  "HTTP workers and data threads": { shards: "2", httpWorkers: "2", dataThreads: "2" },
+  "HTTP workers and data threads": {
+    shards: "2",
+    httpWorkersAlways: "true",
+    httpWorkers: "2",
+    dataThreads: "2",
+  },
 };
 
 for (const [setup, flags] of Object.entries(setups)) {

@@ -163,7 +163,7 @@ Deno.test(
       ];
       const before = await sendAll(await start(small, release && sourceOf(release)), batches);
       await checkRetries(await start([...small, ...pinned]), { batches, before });
-      const url = await start([...small, "--http-workers", "1"]);
+      const url = await start([...small, "--http-workers-always", "--http-workers", "1"]);
       await finalize(url);
       await checkRetries(url, { batches, before });
     }),
@@ -211,7 +211,7 @@ Deno.test(
       for (const [at, batch] of lowered.entries()) {
         deepEqual((await send(url, batch)).at(-1), before[raised.length + at].at(-1));
       }
-      url = await start(["--http-workers", "1"]);
+      url = await start(["--http-workers-always", "--http-workers", "1"]);
       await finalize(url);
       const after = await checkRetries(url, { batches: raised, before });
       deepEqual(after.flat().filter(({ status }) => status !== 200), []);
