@@ -345,6 +345,8 @@ export interface ConnectOptions {
   readonly routing?: boolean;
   /** Receives every warning. By default, `console.warn` prints each different one once. */
   readonly onWarning?: (warning: Warning) => void;
-  /** Sends the requests: `memory()` in tests. */
+  /** A certificate authority to trust besides the runtime's, as a path or as PEM text; `ANKYLO_TLS_CA` if left out. */
+  readonly tlsCa?: string;
+  /** Sends the requests in place of the client's own connections: for a proxy, or `memory()` in tests. */
   readonly fetch?: typeof fetch;
 }

@@ -1,6 +1,5 @@
 /**
- * `deno task pack [--client] [FOLDER]`: packs `ankylo`, or the dependency-free `ankylo-client`, and prints the
- * path of the tarball.
+ * `deno task pack [--client] [FOLDER]`: packs `ankylo`, or `ankylo-client`, and prints the path of the tarball.
  *
  * @module
  */
@@ -53,14 +52,15 @@ async function packStage(
   return `${folder}/${name.trim()}`;
 }
 
-/** The checkout lists Deno as optional only because `deno task` would otherwise download it. */
+/** The checkout lists its dependencies as optional only because `deno task` would otherwise download them. */
 function fullManifest(): object {
   const { scripts: _, optionalDependencies, ...rest } = source;
   return { ...rest, dependencies: optionalDependencies };
 }
 
 function clientManifest(): object {
-  const { version, license, type, types, engines } = source;
+  const { version, license, type, types, engines, imports, optionalDependencies: { undici } } =
+    source;
   const exports = Object.fromEntries(
     Object.entries(source.exports).filter(([path]) => path !== ".")
       .map(([path, target]) => [path.replace("/client", ""), target]),
@@ -75,8 +75,9 @@ function clientManifest(): object {
       }),
     ),
   };
-  const contents = { exports, types, typesVersions, files: ["lib/client"] };
-  return { name: "ankylo-client", version, description, license, type, engines, ...contents };
+  const contents = { exports, imports, types, typesVersions, files: ["lib/client"] };
+  const needs = { engines, dependencies: { undici } };
+  return { name: "ankylo-client", version, description, license, type, ...needs, ...contents };
 }
 
 if (import.meta.main) {

@@ -41,6 +41,7 @@ const nodePackages = [
   "msgpackr",
   "reflect-metadata",
   "string-width",
+  "undici",
   "uplot",
 ];
 

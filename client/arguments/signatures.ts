@@ -154,6 +154,7 @@ const connecting: Rules<ConnectOptions> = {
     (given) => typeof given === "string" || typeof given === "function",
   )),
   plaintextTokens: maybe.flag,
+  tlsCa: nullable(text),
   timeout: call.timeout,
   session: nullable(text),
   bigint: maybe.flag,

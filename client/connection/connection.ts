@@ -35,10 +35,9 @@ import { RetryScopes } from "./retry_scope.ts";
 import { retryMsLeft, retryWindowMs } from "./retry_window.ts";
 import { Routing } from "./routing.ts";
 import { SearchLeader } from "./search_leader.ts";
-import { abandonConnections, closeSpares, defaultFetch } from "../runtimes/default_fetch.ts";
+import type { HttpRequest, Transport } from "../http/transport.ts";
 import { areOfTwoSites, onIgnored } from "./lost_session.ts";
 import { LateResponses } from "./late_responses.ts";
-import { textTransport } from "../runtimes/text_fetch.ts";
 import { WarningReporter } from "../core/warning_reporter.ts";
 import { warningsOf } from "../core/warnings.ts";
 
@@ -134,7 +133,9 @@ export class Connection {
   lastEndsAt = 0;
   #shared: SharedState;
   readonly #options: ConnectOptions;
+  readonly #given: readonly string[];
   readonly #urls: readonly string[];
+  readonly #transport: Transport;
   /** Beginning of the idempotency keys. In workerd, the global scope cannot draw it. */
   #name = isWorkerd ? undefined : randomName();
   #writeCount = 0;
@@ -151,9 +152,12 @@ export class Connection {
 
   /** Without `reportsEveryWarning`, only the first response with each warning code is reported. */
   constructor(given: readonly string[], givenOptions: ConnectOptions, reportsEveryWarning = false) {
-    const { urls, options } = settingsOf(given, givenOptions);
+    const { urls, transport } = settingsOf(given, givenOptions);
+    const options = { ...givenOptions, fetch: fetchOver(transport, false) };
+    this.#given = given;
+    this.#transport = transport;
     this.#urls = urls;
-    this.#options = options;
+    this.#options = givenOptions;
     const warnings = new WarningReporter(options.onWarning, !reportsEveryWarning);
     this.#shared = {
       session: options.session ?? noSession,
@@ -163,14 +167,12 @@ export class Connection {
       endpoints: { urls, fetch: givenOptions.fetch },
       scopes: new RetryScopes(urls.length, warnings),
     };
-    if (!givenOptions.fetch) this.closing.signal.addEventListener("abort", closeSpares);
+    this.closing.signal.addEventListener("abort", () => transport.close());
     this.routing = new Routing(this.#urls, options, this.closing.signal);
     this.#primary = urls.length > 1
       ? new PrimarySearch(this.#urls, options, this.closing.signal)
       : undefined;
-    this.#liveness = urls.length > 1
-      ? new Liveness((url, init) => (options.fetch ?? defaultFetch)(url, init))
-      : undefined;
+    this.#liveness = urls.length > 1 ? new Liveness(fetchOver(transport, true)) : undefined;
   }
 
   /** Highest version seen. */
@@ -207,7 +209,7 @@ export class Connection {
 
   /** Returns a connection with the same session and current node, whose requests never wait for those of this one. */
   fork(): Connection {
-    const fork = new Connection(this.#urls, this.#options);
+    const fork = new Connection(this.#given, this.#options);
     fork.#shared = this.#shared;
     if (this.closing.signal.aborted) fork.closing.abort(this.closing.signal.reason);
     return fork;
@@ -294,8 +296,7 @@ export class Connection {
     /** Attempts whose connection was refused or reset. They are no reason to give the next one more time. */
     let refusedCount = 0;
     const isText = !request.headers && (!read || request.readsText);
-    const given = this.#options.fetch;
-    const fetch = isText ? textTransport.of(given) : given ?? defaultFetch;
+    const fetch = fetchOver(this.#transport, !isText);
     const { endpoints } = this;
     const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
     // One for all tries: the cluster knows a write again by its key and its token.
@@ -419,7 +420,6 @@ export class Connection {
         const isOverdue = signal?.aborted
           ? now() - triedAt >= waitMs + abortedSilenceMsMin
           : late.signal.aborted;
-        if (isOverdue && !endpoints.fetch) abandonConnections(url, triedAt);
         signal?.throwIfAborted();
         if (isOverdue && acceptsLate) lateResponses ??= new LateResponses();
         const isLate = late.signal.aborted && !(late.signal.reason instanceof SilenceError);
@@ -548,6 +548,16 @@ export class Connection {
       retryable: true,
     });
   }
+}
+
+function fetchOver(transport: Transport, isStream: boolean): typeof fetch {
+  return (url, { signal, headers = {}, ...init } = {}) => {
+    const request = { ...init, url: "", path: `${url}`, headers, isStream } as HttpRequest;
+    const exchange = transport.send(request);
+    if (signal?.aborted) exchange.abort(signal.reason);
+    else signal?.addEventListener("abort", () => exchange.abandon(signal.reason));
+    return exchange.reply as Promise<Response>;
+  };
 }
 
 function randomName(): string {

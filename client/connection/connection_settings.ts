@@ -3,10 +3,12 @@
  *
  * @module
  */
-import { defaultFetch } from "../runtimes/default_fetch.ts";
 import { AnkyloError } from "../core/errors.ts";
 import { classified } from "../core/failures.ts";
 import { alarm, millisecondsOf, now } from "../core/time.ts";
+import { defaultTransport } from "../http/default.ts";
+import { fetchTransport } from "../http/fetch_transport.ts";
+import type { Transport } from "../http/transport.ts";
 import type { ConnectOptions, Duration } from "../types.ts";
 import { isPlaintextBeyondLoopback } from "./plaintext.ts";
 
@@ -15,6 +17,8 @@ export interface ConnectionSettings {
   /** Without credentials or a trailing slash. */
   readonly urls: readonly string[];
   readonly options: ConnectOptions;
+  /** It adds the credentials of the URLs. */
+  readonly transport: Transport;
 }
 
 interface Address {
@@ -29,8 +33,7 @@ const hostAndPort = /^([\w.-]+|\[.+\]):\d+(\/|$)/;
 
 /** @param given Each text may be a comma-separated list. @throws {AnkyloError} `invalid`. */
 export function settingsOf(given: readonly string[], options: ConnectOptions): ConnectionSettings {
-  const { token, timeout, session } = options;
-  const fetch = options.fetch ?? defaultFetch;
+  const { token, timeout, session, fetch } = options;
   const addresses = given
     .flatMap((list) => `${list}`.split(separator).filter((url, at) => url !== "" || at === 0))
     .map((url) => addressOf(url.trim(), options));
@@ -50,17 +53,13 @@ export function settingsOf(given: readonly string[], options: ConnectOptions): C
       { code: "plaintext_token" },
     );
   }
-  if (!addresses.some(({ authorization }) => authorization)) return { urls, options };
-  if (token) {
+  const hasPassword = addresses.some(({ authorization }) => authorization);
+  if (token && hasPassword) {
     throw invalid("a request carries a token or the URL's user name and password; remove one");
   }
-  // Only Deno's `fetch` accepts credentials in a URL, and the others print them.
-  const authorizing: typeof globalThis.fetch = (input, init) => {
-    const { authorization } = addresses.find(({ url }) => `${input}`.startsWith(`${url}/`)) ?? {};
-    const headers = { ...init?.headers, ...authorization && { authorization } };
-    return fetch(`${input}`, { ...init, headers });
-  };
-  return { urls, options: { ...options, fetch: authorizing } };
+  const tlsCa = options.tlsCa ?? undefined;
+  const transport = fetch ? fetchTransport(fetch, tlsCa) : defaultTransport(tlsCa);
+  return { urls, options, transport: hasPassword ? authorizing(transport, addresses) : transport };
 }
 
 /** Reads the option `timeout`. @throws {AnkyloError} `invalid`. */
@@ -115,6 +114,19 @@ function tokenFailure(thrown: unknown): object {
     ? thrown
     : new AnkyloError("denied", `The token function failed: ${String(thrown)}`, undefined, thrown);
   return classified(error, "noToken", { isInDoubt: false });
+}
+
+/** Sends the user name and password of a URL as a header, to that URL only. */
+function authorizing(inner: Transport, addresses: readonly Address[]): Transport {
+  return {
+    send(request) {
+      const target = request.url + request.path;
+      const { authorization } = addresses.find(({ url }) => target.startsWith(`${url}/`)) ?? {};
+      const headers = { ...request.headers, ...authorization && { authorization } };
+      return inner.send({ ...request, headers });
+    },
+    close: () => inner.close(),
+  };
 }
 
 function addressOf(text: string, { fetch }: ConnectOptions): Address {

@@ -6,7 +6,6 @@
  * @module
  */
 import { tokenOf } from "./connection_settings.ts";
-import { defaultFetch } from "../runtimes/default_fetch.ts";
 import { alarm, now } from "../core/time.ts";
 import type { ConnectOptions } from "../types.ts";
 
@@ -116,7 +115,7 @@ export class PrimarySearch {
 
   /** A primary states no role. */
   async #probe(url: string, signal: AbortSignal): Promise<"primary" | "secondary" | undefined> {
-    const fetch = this.#options.fetch ?? defaultFetch;
+    const fetch = this.#options.fetch ?? globalThis.fetch;
     const secret = await tokenOf(this.#options, { endsAt: Infinity, signal });
     const headers: Record<string, string> = secret ? { authorization: `Bearer ${secret}` } : {};
     const response = await fetch(`${url}/v1/shards/map`, { headers, redirect: "manual", signal });

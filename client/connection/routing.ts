@@ -13,7 +13,6 @@ import { tokenOf } from "./connection_settings.ts";
 import { hashOfKey, type PartitionRule } from "./key_hash.ts";
 import { alarm, now } from "../core/time.ts";
 import type { ConnectOptions } from "../types.ts";
-import { defaultFetch } from "../runtimes/default_fetch.ts";
 
 /** The response of `GET /v1/shards/map`. */
 interface ShardMap {
@@ -184,7 +183,7 @@ export class Routing {
 
   /** Returns each JSON response: null for a refusal, undefined for a transient failure. */
   async #getAll<Body>(urls: string[], token?: string): Promise<(Body | null | undefined)[]> {
-    const fetch = this.#options.fetch ?? defaultFetch;
+    const fetch = this.#options.fetch ?? globalThis.fetch;
     const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
     const late = alarm(requestMsMax, this.#closing);
     const bodies = await Promise.all(urls.map(async (url) => {

@@ -152,6 +152,14 @@ export async function buildClient(stage: string): Promise<void> {
     Deno.writeTextFileSync(path, head + code);
   }
   await buildCommonJs(`${stage}/lib/client`);
+  for (const name of filesBelow(`${stage}/lib/client`, /\.[jt]s$/)) {
+    const path = `${stage}/lib/client/${name}`;
+    // The manifest has undici's version, and its conditions choose the transport.
+    const code = Deno.readTextFileSync(path)
+      .replaceAll(/"npm:undici@[\d.]+/g, '"undici')
+      .replaceAll('"../http/default.js"', '"#transport"');
+    Deno.writeTextFileSync(path, code);
+  }
 }
 
 /** Returns the relative paths below a directory that match a pattern, with forward slashes. */
@@ -178,14 +186,19 @@ async function buildCommonJs(folder: string): Promise<void> {
     const original = "/..".repeat(name.split("/").length) + `/${name}`;
     const url = `require("node:url").pathToFileURL(__dirname + "${original}").href`;
     const code = Deno.readTextFileSync(path)
-      .replace("import_meta = {}", `import_meta = { url: ${url} }`);
+      .replace("import_meta = {}", `import_meta = { url: ${url} }`)
+      // Jest supports `import()` only with a flag.
+      .replaceAll(/await import\(("npm:[^"]+")\)/g, "{ default: require($1) }");
     // Node.js finds named exports by scanning the text for this form.
     const names = /^__export\(.*?^\}/ms.exec(code)?.[0].match(/\w+(?=: \(\) =>)/g) ?? [];
     Deno.writeTextFileSync(path, `"use strict";\n${code}0 && (module.exports = { ${names} });\n`);
     const types = name.replace(/js$/, "d.ts");
     Deno.copyFileSync(`${folder}/${types}`, `${folder}/cjs/${types}`);
   }
-  Deno.writeTextFileSync(`${folder}/cjs/package.json`, '{ "type": "commonjs" }\n');
+  // Only the nearest manifest's `imports` apply.
+  const { imports } = JSON.parse(Deno.readTextFileSync(`${root}package.json`));
+  const manifest = JSON.stringify({ type: "commonjs", imports }, null, 2);
+  Deno.writeTextFileSync(`${folder}/cjs/package.json`, manifest.replaceAll("./lib/client/", "./"));
 }
 
 /**

@@ -9,6 +9,7 @@ import { certificates, hasOpenssl } from "../support/certificates.ts";
 import { hasChromium, launchChromium } from "../support/chromium.ts";
 import { withNode } from "../server/cli/harness.ts";
 import { isLongRun } from "../support/share.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 import { transpileClient } from "../support/transpiled_client.ts";
 import { examples } from "./examples.ts";
 
@@ -51,19 +52,21 @@ for (const [program, versionMin] of [["node", 26], ["bun", 1]] as const) {
   });
 }
 
-Deno.test({
-  name: "on Node, the default transport sends, returns and fails as fetch does",
-  ignore: versionOf("node") < 26,
-  async fn() {
-    await using stack = new AsyncDisposableStack();
-    const folder = await Deno.makeTempDir();
-    stack.defer(() => Deno.remove(folder, { recursive: true }));
-    await transpile(folder);
-    const args = ["tests/client/transport_cases.js", `${root}tests/client/failure_cases.json`];
-    if (hasOpenssl) args.push(JSON.stringify(await certificates("node", "IP:127.0.0.1")));
-    equal(await run(["node", ...args], folder), "ok\n");
-  },
-});
+for (const command of [["node"], ["deno", "run", "-A"], ["bun"]]) {
+  const [name, ...flags] = command;
+  const program = name === "deno" ? Deno.execPath() : name;
+  Deno.test({
+    name: `on ${name}, undici sends, returns and fails as fetch does`,
+    ignore: versionOf(program) < (name === "node" ? 26 : 1),
+    fn: () =>
+      withFolder(async (folder) => {
+        await transpile(folder);
+        const args = ["tests/client/transport_cases.js", `${root}tests/client/failure_cases.json`];
+        if (hasOpenssl) args.push(JSON.stringify(await certificates("node", "IP:127.0.0.1")));
+        equal(await run([program, ...flags, ...args], folder), "ok\n");
+      }),
+  });
+}
 
 const accessToken = "a-token-for-the-page";
 
@@ -103,6 +106,8 @@ Deno.test({
     await withNode(async (_run, { url }, folder) => {
       scripts = `${folder}/js`;
       await transpile(scripts);
+      // The packages' import conditions do this.
+      Deno.renameSync(`${scripts}/client/http/default_web.js`, `${scripts}/client/http/default.js`);
       await using browser = await launchChromium();
       const page = await browser.newPage();
       await page.goto(corsOrigin, { timeout: 120_000 });

@@ -1,5 +1,5 @@
 /**
- * Runs on Node, Deno and Bun, against the server of `default_fetch_test.ts`. The arguments are a case and the URL.
+ * Runs on Node, Deno and Bun, against the server of `http/pools_test.ts`. The arguments are a case and the URL.
  *
  * @module
  */
@@ -17,7 +17,6 @@ if (name === "silence") {
   for (let round = 0; round < 2; round++) {
     await times(20, () => db.count({ prefix: "gather" }));
     await db.count({ prefix: "silence" });
-    // Requests with and without a body may use different pools.
     deepEqual(await Promise.all([db.get("key"), db.count({ prefix: "polls" })]), ["value", 0]);
   }
   equal(await db.count({ prefix: "moved" }), 0);

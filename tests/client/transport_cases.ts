@@ -1,23 +1,24 @@
 /**
- * Runs on Node: compares the client's default transport with `fetch`, over real sockets. The arguments are the path of
- * `failure_cases.json` and, optionally, certificates as JSON.
+ * Runs on Node.js, Deno and Bun: compares undici with the runtime's `fetch`, over real sockets. The arguments are the
+ * path of `failure_cases.json` and, optionally, certificates as JSON.
  *
  * @module
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import { type AddressInfo, createConnection } from "node:net";
 import process from "node:process";
 import { text } from "node:stream/consumers";
-import { promisify } from "node:util";
 import { brotliCompressSync, gzipSync } from "node:zlib";
 import { failureOf } from "../../client/core/failures.ts";
+import { defaultTransport } from "../../client/http/default.ts";
+import { defaultTransport as webTransport } from "../../client/http/default_web.ts";
+import { unsentReasonOf } from "../../client/http/send_failures.ts";
+import { sendWithSignal } from "../../client/http/with_signal.ts";
 import { type AnkyloError, connect, Connection } from "../../client/mod.ts";
-import { type Dispatcher, globalDispatcher } from "../../client/runtimes/node_dispatcher.ts";
 
 type Reply = (response: ServerResponse, request: IncomingMessage) => unknown;
 
@@ -49,79 +50,46 @@ async function listen(server: Server): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-/** Makes one attempt, and returns all that the server and the caller have seen. */
-async function attempt(url: string, options: { isWrite?: boolean; fetch?: typeof fetch } = {}) {
+/** Makes one attempt, and returns all that the server and the caller have seen, except each library's wording. */
+async function attempt(
+  url: string,
+  { isWrite, ...options }: { isWrite?: boolean; fetch?: typeof fetch; tlsCa?: string },
+) {
   received = [];
-  const { isWrite, fetch } = options;
   const warnings: unknown[] = [];
   const onWarning = (warning: unknown) => warnings.push(warning);
-  const connection = new Connection([url], { token: "secret\n", fetch, onWarning });
+  const connection = new Connection([url], { token: "secret\n", onWarning, ...options });
   const request = { path: "/a/../é b?c='", isWrite, body: isWrite ? json : undefined };
   const result = await connection.send({ ...request, options: {}, isLast: () => true })
     .catch((error: AnkyloError) => {
       const { kind, isInDoubt } = failureOf(error);
-      const { code, message, problem, cause } = error;
-      return { code, message, problem, kind, isInDoubt, cause: `${cause}` };
+      const { code, problem } = error;
+      return { code, problem, kind, isInDoubt, unsentReason: unsentReasonOf(error) };
     });
-  return { result, received, warnings, session: connection.session };
+  // Runtimes differ in how often they repeat a request that is redirected in a loop, or misdirected.
+  const requests = new Set(received.map((request) => JSON.stringify(request)));
+  return { result, requests, warnings, session: connection.session };
 }
 
-async function compare(name: string, url: string, succeeds: boolean): Promise<void> {
+async function compare(name: string, url: string, succeeds: boolean): Promise<object> {
+  let result: object = {};
   for (const isWrite of [false, true]) {
     const expected = await attempt(url, { isWrite, fetch });
     deepEqual({ name, ...await attempt(url, { isWrite }) }, { name, ...expected });
-    equal("text" in Object(expected.result), succeeds, name);
+    ok(received.length <= 1 || name.startsWith("redirect"), `${name}: undici repeated the request`);
+    result = Object(expected.result);
+    equal("text" in result, succeeds, name);
   }
+  return result;
 }
 
-/** Checks the variables that Node reads when it starts, with a second process. */
-async function checkEnvironment(tlsUrl: string, ca: string): Promise<void> {
-  const tunnelPorts = new Set<number | undefined>();
-  const proxy = createServer().on("connect", (_request, socket) => {
-    const tunnel = createConnection(Number(new URL(tlsUrl).port), "127.0.0.1", () => {
-      tunnelPorts.add(tunnel.localPort);
-      socket.write("HTTP/1.1 200 OK\r\n\r\n");
-      socket.pipe(tunnel).pipe(socket);
-    }).unref();
-    for (const end of [socket, tunnel]) end.on("error", () => {});
-  });
-  reply = (response, { headers, socket }) => {
-    const isProxied = tunnelPorts.has(socket.remotePort);
-    const value = { isProxied, usesFetch: "sec-fetch-mode" in headers };
-    response.end(JSON.stringify({ results: [{ status: 200, value }] }));
-  };
-  writeFileSync("ca.pem", ca);
-  const env = {
-    NODE_EXTRA_CA_CERTS: "ca.pem",
-    NODE_USE_ENV_PROXY: "1",
-    HTTPS_PROXY: `http://${await listen(proxy)}`,
-  };
-  const program = `import("./client/mod.js").then(async ({ connect }) => {
-    const get = (fetch) => connect("${tlsUrl}", { routing: false, timeout: "2m", fetch }).get("key");
-    console.log(JSON.stringify([await get(fetch), await get()]));
-  })`;
-  const { stdout } = await promisify(execFile)(process.execPath, ["-e", program], { env });
-  const [expected, actual] = JSON.parse(stdout);
-  deepEqual(actual, { ...expected, usesFetch: false });
-  ok(actual.isProxied);
+function reasonOf(result: unknown): unknown {
+  return Object(result).unsentReason;
 }
 
 const keepAlive = setInterval(() => {}, 1_000);
 const url = `http://${await listen(createServer())}`;
 const otherUrl = `http://${await listen(createServer())}`;
-const builtIn = fetch;
-
-// A replaced `fetch` gets every request, both before and after the client has seen the built-in one.
-for (let round = 0; round < 2; round++) {
-  let count = 0;
-  const traced: typeof fetch = (input, init) => (count++, builtIn(input, init));
-  globalThis.fetch = Object.assign(traced, { toString: () => `${builtIn}` });
-  await attempt(url);
-  await attempt(url);
-  equal(count, 2);
-  globalThis.fetch = builtIn;
-  ok(globalDispatcher(), `undici ${process.versions.undici} is not supported`);
-}
 
 const successes: Record<string, Reply> = {
   plain,
@@ -148,7 +116,8 @@ const failures: Record<string, Reply> = {
   "truncated error": cut(403),
   "redirect loop": (response) => response.writeHead(307, { location: "/" }).end(),
 };
-for (const status of [204, 304, 407, 421]) {
+// Node's `fetch` turns a 407 into a network failure, and hides the status.
+for (const status of [204, 304, 421, ..."Deno" in globalThis ? [407] : []]) {
   failures[status] = (response) => response.writeHead(status).end();
 }
 const { kinds } = JSON.parse(readFileSync(process.argv[2], "utf8"));
@@ -159,75 +128,79 @@ for (const kind in kinds) {
       response.writeHead(status, headers).end(JSON.stringify(json) ?? "<html>");
   }
 }
+// Deno's `fetch` does not decompress a response that it has not asked to be compressed.
+for (const name of "Deno" in globalThis ? ["gzip", "brotli"] : []) {
+  reply = successes[name];
+  deepEqual((await attempt(url, {})).result, JSON.parse(json));
+  delete successes[name];
+}
 for (const [name, next] of Object.entries({ ...successes, ...failures })) {
   reply = next;
-  await compare(name, url, name in successes);
+  equal(reasonOf(await compare(name, url, name in successes)), undefined, name);
 }
 
 // A port that an open connection uses as its source refuses connections, and no other test can listen on it.
-let sourcePort: number | undefined;
-reply = (response, { socket }) => {
-  sourcePort = socket.remotePort;
-  response.write("open");
-};
-const connection = new Connection([url], {});
-const stream = await connection.send<Response>({
-  ...{ path: "/", options: {}, isLast: () => true },
-  read: (response) => response,
-});
-const reader = stream.body?.getReader();
-equal(new TextDecoder().decode((await reader?.read())?.value), "open");
-await compare("refused", `http://127.0.0.1:${sourcePort}`, false);
-await reader?.cancel();
+const holder = createConnection(Number(new URL(url).port), "127.0.0.1");
+await once(holder, "connect");
+equal(
+  reasonOf(await compare("refused", `http://127.0.0.1:${holder.localPort}`, false)),
+  "unconnected",
+);
+holder.destroy();
 
-// An abort closes the connection, before the response and within its body.
-for (const hasHead of [false, true]) {
-  const controller = new AbortController();
-  const abort = () => controller.abort("stop");
-  const closed = new Promise((resolve) => {
-    reply = (response) => {
-      response.on("close", resolve);
-      return hasHead ? response.write("{") : abort();
-    };
-  });
-  const sent = connection.send({
-    ...{ path: "/", options: { signal: controller.signal }, isLast: () => true, readsText: true },
-    read: (response) => (abort(), response.text()),
-  });
-  await rejects(sent, (reason) => reason === "stop");
+for (const transport of [defaultTransport(undefined), webTransport(undefined)]) {
+  const request = { url, path: "/", headers: {} };
+  // An abort closes the connection, before the response and within its body.
+  for (const stage of ["head", "body", "stream"]) {
+    const arrived = new Promise<ServerResponse>((resolve) => reply = resolve);
+    const exchange = transport.send({ ...request, isStream: stage === "stream" });
+    const response = await arrived;
+    const closed = once(response, "close");
+    if (stage !== "head") response.write("{");
+    const pending = stage === "head" ? exchange.reply : (await exchange.reply).text();
+    const reason = new Error("stop");
+    exchange.abort(reason);
+    await rejects(pending, (thrown) => thrown === reason);
+    await closed;
+  }
+
+  // A stream delivers what has arrived, resumes after its buffer was full, and can be cancelled.
+  const arrived = new Promise<ServerResponse>((resolve) => reply = resolve);
+  const exchange = transport.send({ ...request, isStream: true });
+  const response = await arrived;
+  const closed = once(response, "close");
+  const sizeBytes = 4_000_000;
+  response.write(new Uint8Array(sizeBytes));
+  let readBytes = 0;
+  for await (const chunk of (await exchange.reply as Response).body ?? []) {
+    if ((readBytes += chunk.length) >= sizeBytes) break;
+  }
+  equal(readBytes, sizeBytes);
   await closed;
+
+  reply = redirect(307);
+  const moved = await sendWithSignal(
+    transport,
+    { ...request, redirect: "manual" },
+    new AbortController().signal,
+  );
+  deepEqual([moved.status, await moved.text()], [307, "Moved"]);
 }
 
-// A get bypasses `fetch`, which would add this header.
+// The default is not `fetch`.
 reply = (response, { headers }) =>
-  response.end(JSON.stringify({ results: [{ status: 200, value: "sec-fetch-mode" in headers }] }));
-equal(await connect(url, { routing: false, timeout: "2m" }).get("key"), false);
+  response.end(JSON.stringify({ results: [{ status: 200, value: headers["user-agent"] }] }));
+equal(await connect(url, { routing: false, timeout: "2m" }).get("key"), "ankylo");
 
-const globals = globalThis as unknown as Record<symbol, unknown>;
-const agent = globalDispatcher() as Dispatcher;
-const [key] = Object.getOwnPropertySymbols(globals).filter((key) => globals[key] === agent);
-
-// The global dispatcher decides where a request goes, and which certificates are trusted.
-reply = (response, { headers }) => response.end(JSON.stringify(`http://${headers.host}`));
-globals[key] = {
-  dispatch: (request, handler) => agent.dispatch({ ...request, origin: otherUrl }, handler),
-} satisfies Dispatcher;
-equal((await attempt(url)).result, otherUrl);
-globals[key] = agent;
 if (process.argv[3]) {
   reply = plain;
-  const certificates = JSON.parse(process.argv[3]);
-  const tlsUrl = `https://${await listen(createTlsServer(certificates))}`;
-  await compare("unknown authority", tlsUrl, false);
-  globals[key] = Reflect.construct(agent.constructor, [{ connect: { ca: certificates.ca } }]);
-  await compare("trusted authority", tlsUrl, true);
-  await checkEnvironment(tlsUrl, certificates.ca);
+  const { ca: tlsCa, cert, key } = JSON.parse(process.argv[3]);
+  const tlsUrl = `https://${await listen(createTlsServer({ cert, key }))}`;
+  ok("text" in Object((await attempt(tlsUrl, { tlsCa })).result));
+  // Neither the connection nor the TLS session of the client that trusts the CA may serve one that does not.
+  equal(reasonOf(await compare("unknown authority", tlsUrl, false)), "certificate");
+  const misnamed = await attempt(tlsUrl.replace("127.0.0.1", "localhost"), { tlsCa });
+  deepEqual([reasonOf(misnamed.result), misnamed.requests.size], ["certificate", 0]);
 }
-
-// A simulated page, with undici's `setGlobalOrigin()`.
-reply = plain;
-const location = new URL(url);
-Object.assign(globalThis, { location, [Symbol.for("undici.globalOrigin.1")]: location });
-await compare("relative URL", "/db", true);
 clearInterval(keepAlive);
 process.stdout.write("ok\n");

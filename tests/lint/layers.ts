@@ -87,6 +87,8 @@ const layers: readonly (readonly string[])[] = [
     "client/connection",
     "client/core",
     "client/documents",
+    "client/http",
+    "client/http/undici",
     "client/in_memory",
     "client/keys",
     "client/locks",

@@ -4,12 +4,12 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import { readdirSync } from "node:fs";
+import { cpSync, readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 const ownRoot = fileURLToPath(new URL("../../", import.meta.url));
 
-/** Writes the client of a checkout and further files into a folder, under their paths in the checkout. */
+/** Writes the client of a checkout and further files into a folder, under their paths in the checkout, with undici. */
 export async function transpileClient(
   folder: string,
   { root = ownRoot, files }: { readonly root?: string; readonly files: readonly string[] },
@@ -25,8 +25,11 @@ export async function transpileClient(
   ok(success, new TextDecoder().decode(stderr));
   for (const source of sources) {
     const path = `${folder}/${source.replace(/ts$/, "js")}`;
-    const text = (await Deno.readTextFile(path)).replaceAll(/(from ".*)\.ts"/g, '$1.js"');
+    const text = (await Deno.readTextFile(path)).replaceAll(/(from ".*)\.ts"/g, '$1.js"')
+      .replaceAll(/"npm:undici@[\d.]+/g, '"undici');
     await Deno.writeTextFile(path, text);
   }
+  const undici = new URL(".", import.meta.resolve("npm:undici@8.14.1/package.json"));
+  cpSync(undici, `${folder}/node_modules/undici`, { recursive: true });
   await Deno.writeTextFile(`${folder}/package.json`, '{ "type": "module" }');
 }

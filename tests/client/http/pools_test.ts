@@ -9,14 +9,11 @@ import { once } from "node:events";
 import { type AddressInfo, createConnection, createServer, type Socket } from "node:net";
 import process from "node:process";
 import { promisify } from "node:util";
-import { connect } from "../../../client/mod.ts";
 import { type Certificates, certificates, hasOpenssl } from "../../support/certificates.ts";
 import { findProgram } from "../../support/programs.ts";
 import { isLongRun, isSweep } from "../../support/share.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 import { transpileClient } from "../../support/transpiled_client.ts";
-import { noResponse } from "../silent_nodes.ts";
-import { inVirtualWorld } from "../virtual_world.ts";
 
 const progress = `event: progress\nid: ${"0".repeat(20)}\ndata: {}\n\n`;
 
@@ -91,7 +88,7 @@ async function startServer(
 }
 
 const runtimes: Record<string, readonly [string | undefined, ...string[]]> = {
-  Deno: [Deno.execPath(), "run", "-A", "--no-config", "--cert=ca.pem"],
+  Deno: [Deno.execPath(), "run", "-A"],
   Node: [findProgram("node")],
   Bun: [findProgram("bun")],
 };
@@ -114,7 +111,7 @@ for (const [runtime, [program, ...flags]] of Object.entries(runtimes)) {
           await Deno.writeTextFile(`${cwd}/ca.pem`, tls.ca);
           await using server = await startServer(tls);
           const args = [...flags, "tests/client/pool_cases.js", name, server.url];
-          const env = { ...process.env, NODE_EXTRA_CA_CERTS: "ca.pem", NO_PROXY: "127.0.0.1" };
+          const env = { ...process.env, ANKYLO_TLS_CA: "ca.pem" };
           const { stdout } = await promisify(execFile)(program, args, {
             cwd,
             env,
@@ -124,27 +121,4 @@ for (const [runtime, [program, ...flags]] of Object.entries(runtimes)) {
         }),
     );
   }
-}
-
-for (const hasTimeout of [false, true]) {
-  const subject = hasTimeout ? "an open client after a timeout" : "an open client";
-  Deno.test(`${subject} holds no resource, and a replaced fetch gets its requests`, {
-    sanitizeResources: true,
-  }, () =>
-    inVirtualWorld(async ({ store }) => {
-      using stack = new DisposableStack();
-      stack.adopt(fetch, (builtIn) => globalThis.fetch = builtIn);
-      let count = 0;
-      let replacesClient = false;
-      globalThis.fetch = (url, init) => {
-        replacesClient ||= "client" in { ...init };
-        return hasTimeout && count++ === 0 ? noResponse(init as RequestInit) : store(url, init);
-      };
-      const db = connect(`https://${hasTimeout}.invalid`, { routing: false });
-      await db.set("k", 1);
-      await Promise.all(Array.from({ length: 40 }, () => db.queue("q").take({ wait: "1s" })));
-      await using mirror = await db.mirror({ prefix: "" });
-      equal(mirror.get("k"), 1);
-      ok(!replacesClient, "a wrapper of fetch would lose its own HTTP client");
-    }));
 }
