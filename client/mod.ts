@@ -59,7 +59,8 @@ import type {
 import type { Reverting } from "./types/write_types.ts";
 import { changesOf, mirrorOf } from "./changes/watch.ts";
 
-export { Connection, type RouteRequest, type Timed } from "./connection/connection.ts";
+export { Connection, type Timed } from "./connection/connection.ts";
+export type { RouteRequest } from "./connection/request.ts";
 export { AnkyloError, type ErrorCode, type Problem } from "./core/errors.ts";
 export {
   Liveness,

@@ -341,7 +341,7 @@ export interface ConnectOptions {
   readonly bigint?: boolean;
   /** Reads integers beyond 2^53 as the nearest number. Without this or `bigint`, a read that would round one fails. */
   readonly roundIntegers?: boolean;
-  /** Set to false to use only the given URLs, in order, instead of the leader of each key. */
+  /** Set to false to use only the given URLs, in order, instead of the leader of each key or the nearest node. */
   readonly routing?: boolean;
   /** Receives every warning. By default, `console.warn` prints each different one once. */
   readonly onWarning?: (warning: Warning) => void;

@@ -5,7 +5,7 @@
  */
 import type { Connection } from "../connection/connection.ts";
 import type { Call, Conflict, ConflictSide, Reading } from "../types.ts";
-import { conditionHeaders, pathOf, type Shown, valueOf } from "../core/wire.ts";
+import { conditionHeaders, consistencyOf, pathOf, type Shown, valueOf } from "../core/wire.ts";
 
 type ShownSide = Shown & Pick<ConflictSide, "op" | "cluster" | "token"> & { readonly time: string };
 
@@ -23,7 +23,8 @@ export async function* conflictsOf(
   let cursor: string | null | undefined;
   while (cursor !== null) {
     const path = pathOf("/v1/conflicts", { ...of, cursor, maxStaleness: options.maxStaleness });
-    const page: Page = await connection.send({ path, options });
+    const consistency = consistencyOf(options.maxStaleness);
+    const page: Page = await connection.call({ kind: "data", consistency, path, options });
     for (const { id, key, shown, lost } of page.conflicts) {
       if (key) {
         yield connection.json.exact({ id, key, shown: sideOf(shown), lost: sideOf(lost) }, key);
@@ -42,7 +43,14 @@ export async function decide(
   const headers = conditionHeaders(options.ifVersion);
   const path = `/v1/conflicts/${encodeURIComponent(id)}`;
   const body = JSON.stringify({ take });
-  return (await connection.send<Shown>({ path, headers, body, isWrite: true, options }))
+  return (await connection.call<Shown>({
+    kind: "data",
+    path,
+    headers,
+    body,
+    isWrite: true,
+    options,
+  }))
     .versionstamp;
 }
 

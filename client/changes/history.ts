@@ -11,7 +11,15 @@ import { checkStored, withSchemaAdvice } from "../schemas/schema_checks.ts";
 import { schemaOf } from "../schemas/schemas.ts";
 import type { Entry, Getting, Key, Moment, Reading, Revision } from "../types.ts";
 import type { Reverting } from "../types/write_types.ts";
-import { conditionHeaders, entryOf, momentOf, nameOf, pathOf, type Shown } from "../core/wire.ts";
+import {
+  conditionHeaders,
+  consistencyOf,
+  entryOf,
+  momentOf,
+  nameOf,
+  pathOf,
+  type Shown,
+} from "../core/wire.ts";
 
 interface HistoryPage {
   readonly versions: readonly (Shown & Pick<Revision, "node" | "token" | "label" | "cluster"> & {
@@ -79,7 +87,13 @@ async function* historyPages(
   for (let left = options.limit ?? Infinity; left > 0 && cursor !== null;) {
     const query = { cursor, values, maxStaleness, limit: Math.min(left, 100) };
     const page: HistoryPage = await connection
-      .send<HistoryPage>({ path: pathOf(historyPath(key), query), key, options })
+      .call<HistoryPage>({
+        kind: "data",
+        consistency: consistencyOf(maxStaleness),
+        path: pathOf(historyPath(key), query),
+        key,
+        options,
+      })
       .catch((error) => {
         if (error?.problem?.code === "key_not_found") return { versions: [], cursor: null };
         throw error;
@@ -101,7 +115,8 @@ export async function revert(
     const { signal, timeout } = options;
     await entryAt(connection, key, { at: to, signal, timeout }).catch(withSchemaAdvice);
   }
-  const { versionstamp } = await connection.send<Shown>({
+  const { versionstamp } = await connection.call<Shown>({
+    kind: "data",
     path: historyPath(nameOf(key)),
     key: nameOf(key),
     headers: conditionHeaders(options.ifVersion),

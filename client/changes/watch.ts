@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ignoreFailure } from "../connection/lost_session.ts";
+import { ignoreFailure } from "../connection/session.ts";
 import { withChecks } from "../arguments/checked_calls.ts";
 import { mirrorSignatures } from "../arguments/signatures.ts";
 import { countStream } from "../runtimes/browser_streams.ts";
@@ -128,7 +128,8 @@ async function* follow(
           ? { initial: true }
           : { from: version };
         let isWhole = start.initial === true;
-        const stream = answer = await connection.send<Response>({
+        const stream = answer = await connection.call<Response>({
+          kind: "watch",
           path: pathOf("/v1/watch", {
             ...range,
             ...start,

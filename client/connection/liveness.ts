@@ -42,7 +42,12 @@ interface WatchedNode {
   probe?: AbortController;
 }
 
-type Fetch = (url: string, init: RequestInit) => Promise<Response>;
+/** As `fetch`. `parts` has the same URL as a base URL and a path. */
+type Fetch = (
+  url: string,
+  init: { readonly redirect: "manual"; readonly signal: AbortSignal },
+  parts: { readonly url: string; readonly path: string },
+) => Promise<Pick<Response, "status" | "text">>;
 
 const tickMs = 250;
 
@@ -97,8 +102,9 @@ export class Liveness {
   }
 
   async #responds(url: string, signal: AbortSignal): Promise<boolean> {
-    const response = await this.#fetch(`${url}/livez`, { redirect: "manual", signal });
-    await response.arrayBuffer();
+    const path = "/livez";
+    const response = await this.#fetch(url + path, { redirect: "manual", signal }, { url, path });
+    await response.text();
     // A proxy reports an unreachable node with 502 to 504. It may refuse the path with anything else.
     return response.status < 502;
   }

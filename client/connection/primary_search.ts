@@ -5,8 +5,10 @@
  *
  * @module
  */
-import { tokenOf } from "./connection_settings.ts";
+import { type ConnectionSettings, tokenOf } from "./connection_settings.ts";
 import { alarm, now } from "../core/time.ts";
+import type { Transport } from "../http/transport.ts";
+import { sendWithSignal } from "../http/with_signal.ts";
 import type { ConnectOptions } from "../types.ts";
 
 /** The field `cluster` of `GET /v1/shards/map`. */
@@ -22,15 +24,6 @@ const probeMsMax = 8_000;
 const absentMs = 5_000;
 const possibleMs = 500;
 
-/** The routes whose data the primary owns. The others are about the node or cluster that is asked. */
-const primaryPaths =
-  /^\/v1\/(kv|batch|txn|history|watch|queues?|leases|conflicts|admin\/(indexes|partitions|retention|tokens|quotas|links|conflicts|archive|backups|backup-policy|restore-points))\b/;
-
-/** Tells whether a request is for the primary. Bounded and eventual reads are not. */
-export function needsPrimary(path: string): boolean {
-  return primaryPaths.test(path) && !/[?&]consistency=(bounded|eventual)/.test(path);
-}
-
 /** What one client knows of the roles of its URLs. */
 export class PrimarySearch {
   /** True if all URLs are known to lead to standbys, former primaries or rehearsals. */
@@ -41,6 +34,7 @@ export class PrimarySearch {
   readonly secondaries: Set<string> = new Set();
   readonly #urls: readonly string[];
   readonly #options: ConnectOptions;
+  readonly #transport: Transport;
   readonly #closing: AbortSignal;
   readonly #clusters = new Map<string, Cluster>();
   #running: Promise<void> | undefined;
@@ -49,7 +43,8 @@ export class PrimarySearch {
   #validUntil = -Infinity;
   #probeMs = probeMsMin;
 
-  constructor(urls: readonly string[], options: ConnectOptions, closing: AbortSignal) {
+  constructor({ urls, options, transport }: ConnectionSettings, closing: AbortSignal) {
+    this.#transport = transport;
     this.#urls = urls;
     this.#options = options;
     this.#closing = closing;
@@ -115,10 +110,10 @@ export class PrimarySearch {
 
   /** A primary states no role. */
   async #probe(url: string, signal: AbortSignal): Promise<"primary" | "secondary" | undefined> {
-    const fetch = this.#options.fetch ?? globalThis.fetch;
     const secret = await tokenOf(this.#options, { endsAt: Infinity, signal });
     const headers: Record<string, string> = secret ? { authorization: `Bearer ${secret}` } : {};
-    const response = await fetch(`${url}/v1/shards/map`, { headers, redirect: "manual", signal });
+    const request = { url, path: "/v1/shards/map", headers, redirect: "manual" } as const;
+    const response = await sendWithSignal(this.#transport, request, signal);
     const cluster: Cluster | undefined = (await response.json().catch(() => {}))?.cluster;
     if (cluster?.id) this.#clusters.set(url, cluster);
     this.#hasSeenFormer ||= response.headers.get("ankylo-role") === "former-primary";

@@ -10,6 +10,7 @@
 import { AnkyloError } from "../core/errors.ts";
 import { classified, failureOf, isFinal } from "../core/failures.ts";
 import { now } from "../core/time.ts";
+import type { Reply } from "../http/transport.ts";
 import type { Warning } from "../types.ts";
 import type { WarningReporter } from "../core/warning_reporter.ts";
 
@@ -100,22 +101,20 @@ export class ScopedWrite {
     return this.#stated !== undefined && this.#isInDoubt;
   }
 
-  /** Begins an attempt, and returns its headers. */
-  attempt(headers: Record<string, string>): Record<string, string> {
+  /** Begins an attempt, and adds its headers. */
+  attempt(headers: Record<string, string>): void {
     this.#sentAt = now();
     this.#stated = undefined;
     this.#isAsking = this.#scope === undefined &&
       this.#sentAt >= (this.#known.hiddenUntil ?? -Infinity);
-    if (this.#scope !== undefined) return { ...headers, [header]: this.#scope };
-    if (!this.#isAsking) return headers;
-    return {
-      ...headers,
-      prefer: headers.prefer ? `${headers.prefer}, retry-scope` : "retry-scope",
-    };
+    if (this.#scope !== undefined) headers[header] = this.#scope;
+    else if (this.#isAsking) {
+      headers.prefer = headers.prefer ? `${headers.prefer}, retry-scope` : "retry-scope";
+    }
   }
 
   /** Notes the response to the attempt. */
-  received({ headers }: Response): void {
+  received({ headers }: Reply): void {
     const text = headers.get(header);
     if (text === null) return;
     const ageMs = Number(/; age=(\d+)/.exec(text)?.[1] ?? Infinity);

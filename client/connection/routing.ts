@@ -9,9 +9,11 @@
  *
  * @module
  */
-import { tokenOf } from "./connection_settings.ts";
+import { type ConnectionSettings, tokenOf } from "./connection_settings.ts";
 import { hashOfKey, type PartitionRule } from "./key_hash.ts";
 import { alarm, now } from "../core/time.ts";
+import type { Transport } from "../http/transport.ts";
+import { sendWithSignal } from "../http/with_signal.ts";
 import type { ConnectOptions } from "../types.ts";
 
 /** The response of `GET /v1/shards/map`. */
@@ -84,6 +86,7 @@ export class Routing {
   /** The URLs that the program supplied. */
   readonly #seeds: readonly string[];
   readonly #options: ConnectOptions;
+  readonly #transport: Transport;
   readonly #closing: AbortSignal;
   /** The identity that each address reported, if any. */
   readonly #probes = new Map<string, Identity & { readonly at: number }>();
@@ -93,8 +96,9 @@ export class Routing {
   #refreshAt = now() + refreshMsMin;
   #seedIndex = 0;
 
-  constructor(seeds: readonly string[], options: ConnectOptions, closing: AbortSignal) {
-    this.#seeds = seeds;
+  constructor({ urls, options, transport }: ConnectionSettings, closing: AbortSignal) {
+    this.#seeds = urls;
+    this.#transport = transport;
     this.#options = options;
     this.#closing = closing;
   }
@@ -135,7 +139,8 @@ export class Routing {
     const token = tokenOf(this.#options, { endsAt: time + refreshMs, signal: this.#closing });
     const seeds = this.#seeds;
     const [map] = await this.#getAll<ShardMap>(
-      [`${seeds[this.#seedIndex]}/v1/shards/map`],
+      [seeds[this.#seedIndex]],
+      "/v1/shards/map",
       token instanceof Promise ? await token : token,
     );
     if (map === undefined) throw new Error("Cannot read the shard map");
@@ -148,7 +153,7 @@ export class Routing {
     // Seeds may name the nodes differently than the nodes do, as with mapped ports.
     const urls = [...new Set([...advertised, ...seeds.length > 1 ? seeds : []])]
       .filter((url) => !this.#probes.has(url));
-    const found = await this.#getAll<Identity>(urls.map((url) => `${url}/v1/identity`));
+    const found = await this.#getAll<Identity>(urls, "/v1/identity");
     urls.forEach((url, index) => this.#probes.set(url, { ...found[index], at: time }));
     this.#use(map);
     this.#expiresAt = time + routeAgeMsMax;
@@ -182,13 +187,17 @@ export class Routing {
   }
 
   /** Returns each JSON response: null for a refusal, undefined for a transient failure. */
-  async #getAll<Body>(urls: string[], token?: string): Promise<(Body | null | undefined)[]> {
-    const fetch = this.#options.fetch ?? globalThis.fetch;
+  async #getAll<Body>(
+    urls: string[],
+    path: string,
+    token?: string,
+  ): Promise<(Body | null | undefined)[]> {
     const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
     const late = alarm(requestMsMax, this.#closing);
     const bodies = await Promise.all(urls.map(async (url) => {
       try {
-        const response = await fetch(url, { headers, redirect: "manual", signal: late.signal });
+        const request = { url, path, headers, redirect: "manual" } as const;
+        const response = await sendWithSignal(this.#transport, request, late.signal);
         const text = await response.text();
         if (response.ok) return JSON.parse(text) as Body;
         return response.status < 500 && response.status !== 429 ? null : undefined;

@@ -110,7 +110,7 @@ export function errorOf(
 
 /** Tells an error response of a node from a proxy's. @param body Undefined if it is not JSON, or was cut off. */
 export function isClusterProblem(
-  { headers }: Response,
+  { headers }: { readonly headers: Pick<Headers, "get"> },
   body: Partial<Problem> | undefined,
 ): boolean {
   const hasProblemType = /problem\+json/.test(headers.get("content-type") ?? "");

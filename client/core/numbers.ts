@@ -37,7 +37,7 @@ export class JsonCodec {
   }
 
   /** As `Response.json`. */
-  async read<Parsed>(response: Response): Promise<Parsed> {
+  async read<Parsed>(response: Pick<Response, "text" | "json">): Promise<Parsed> {
     // A stub for the option `fetch` may implement only `json`.
     return response.text ? this.parse(await response.text()) : await response.json();
   }

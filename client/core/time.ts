@@ -58,10 +58,15 @@ export function durationAdviceOf(given: unknown): string {
     : 'use a duration such as "30s"';
 }
 
-/** Pauses before another try: longer each time, and not as long as others do. */
+/** Returns the pause before another attempt: longer each time, with jitter. @param random From 0 up to 1. */
+export function pauseMsOf(tryCount: number, random: number): number {
+  return random * Math.min(250, 20 * 2 ** tryCount);
+}
+
+/** Pauses before another attempt. */
 export function pauseBefore(tryCount: number, pauseMsMax = Infinity): Promise<void> {
   return new Promise((resolve) => {
-    const pauseMs = host.random() * Math.min(250, 20 * 2 ** tryCount);
+    const pauseMs = pauseMsOf(tryCount, host.random());
     host.setTimeout(resolve, Math.min(pauseMs, Math.max(0, pauseMsMax + 1)));
   });
 }
@@ -116,11 +121,15 @@ export function retryAfterSeconds(header: string | null): number {
  */
 export function overloadDelayMs(
   retryAfterMs: number,
-  { roundCount, leftMs }: { readonly roundCount: number; readonly leftMs: number },
+  { roundCount, leftMs, random = host.random() }: {
+    readonly roundCount: number;
+    readonly leftMs: number;
+    readonly random?: number;
+  },
 ): number {
   const spareMs = leftMs - retryAfterMs;
   if (spareMs < 200) return leftMs + 1;
-  return retryAfterMs + host.random() * Math.min(500 * 2 ** roundCount, 8_000, spareMs / 2);
+  return retryAfterMs + random * Math.min(500 * 2 ** roundCount, 8_000, spareMs / 2);
 }
 
 /** The time limit of a queued call. */

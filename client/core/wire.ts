@@ -42,6 +42,15 @@ export function uncheckedEntryOf<Stored>(found: Shown, json: JsonCodec): Entry<S
   return lease ? { ...entry, lease } : entry;
 }
 
+/** The consistency of a read that may be stale. */
+export type WeakConsistency = "bounded" | "eventual";
+
+/** Returns the consistency that the option `maxStaleness` selects; undefined for a linearizable read. */
+export function consistencyOf(maxStaleness: unknown): WeakConsistency | undefined {
+  if (maxStaleness === undefined) return undefined;
+  return maxStaleness === "any" ? "eventual" : "bounded";
+}
+
 /** Returns a path with a query: what is undefined is left out. */
 export function pathOf(
   path: string,
@@ -52,11 +61,7 @@ export function pathOf(
   }
   const query = Object.entries({
     ...fields,
-    consistency: maxStaleness === undefined
-      ? undefined
-      : maxStaleness === "any"
-      ? "eventual"
-      : "bounded",
+    consistency: consistencyOf(maxStaleness),
     max_staleness: maxStaleness === "any" ? undefined : maxStaleness,
   }).filter(([, value]) => value !== undefined)
     .flatMap(([name, value]) =>

@@ -10,6 +10,7 @@ import { isConflict, timedOut } from "../core/errors.ts";
 import { failureOf } from "../core/failures.ts";
 import { host, type Timer } from "../core/host.ts";
 import type { Operation, Write } from "../types/operation_types.ts";
+import type { Reading } from "../types.ts";
 import type { Routes } from "../connection/routing.ts";
 import {
   checkPredicted,
@@ -22,7 +23,7 @@ import { isTypedPatch, patchJsonOf } from "../schemas/schema_patches.ts";
 import { batchFormsOf, type Encoded } from "../schemas/schema_upserts.ts";
 import { jsonOf } from "../schemas/schema_writes.ts";
 import { Backlog, type Deadline, marginMsOf, now, pauseBefore } from "../core/time.ts";
-import { nameOf, type Shown } from "../core/wire.ts";
+import { consistencyOf, nameOf, pathOf, type Shown, type WeakConsistency } from "../core/wire.ts";
 import { uncheckedJsonOf } from "./writes.ts";
 
 export const batchPath = "/v1/batch";
@@ -37,6 +38,7 @@ const lengthMax = 65_536;
 const slackMs = 100;
 /** Number of calls from which a batch is chosen. To look at all for each batch would stall a long queue. */
 const frontCountMax = 1_024;
+const resolved = Promise.resolve();
 
 /** A call about one key, on its way into a batch. */
 interface KeyCall extends BatchCall, Deadline {
@@ -44,6 +46,7 @@ interface KeyCall extends BatchCall, Deadline {
   readonly needsNoSpace: boolean;
   /** Path of the batch: it says how fresh the reads are. */
   readonly path: string;
+  readonly consistency: WeakConsistency | undefined;
   readonly signal?: AbortSignal;
   /** Operation of the batch. Missing while a schema still looks at the value. */
   json?: string;
@@ -83,7 +86,8 @@ export class CallQueue {
   readonly #batchCounts = new Map<string | undefined, number>();
   /** Requests on the way, with a place or without. */
   #openCount = 0;
-  #isPlanned = false;
+  /** The next flush, once it is planned. */
+  #planned: Promise<void> | undefined;
   #timer: Timer | undefined;
 
   constructor(connection: Connection) {
@@ -91,7 +95,11 @@ export class CallQueue {
   }
 
   /** Puts a call at its place. */
-  add(operation: Operation, options: Timed, path = batchPath): Promise<Shown> {
+  add(
+    operation: Operation,
+    options: Timed,
+    maxStaleness?: Reading["maxStaleness"],
+  ): Promise<Shown> {
     const { signal } = options;
     let giveUp: () => void;
     const result = new Promise<Shown>((resolve, reject) => {
@@ -101,7 +109,8 @@ export class CallQueue {
         key: nameOf(operation.key),
         isWrite: operation.op !== "get",
         needsNoSpace: operation.op === "delete" || operation.op === "touch",
-        path,
+        path: maxStaleness === undefined ? batchPath : pathOf(batchPath, { maxStaleness }),
+        consistency: consistencyOf(maxStaleness),
         signal,
         endsAt,
         marginMs: marginMsOf(endsAt),
@@ -195,13 +204,12 @@ export class CallQueue {
 
   /** Sends what waits once this turn's calls are all there. */
   #plan(): void {
-    if (this.#isPlanned) return;
-    this.#isPlanned = true;
-    queueMicrotask(() => this.#flush());
+    // On Node.js, `queueMicrotask` costs several times as much.
+    this.#planned ??= resolved.then(() => this.#flush());
   }
 
   #flush(): void {
-    this.#isPlanned = false;
+    this.#planned = undefined;
     while (this.#waiting.length > 0 && this.#sendNext());
     if (this.#waiting.length > 0) {
       this.#timer ??= host.setTimeout(() => this.#sweep(), 100);
@@ -271,7 +279,7 @@ export class CallQueue {
       if (call.routes !== routes) {
         call.routes = routes;
         // Any node serves a read that may be stale.
-        call.leader = path === batchPath ? routes?.urlOf(key) : undefined;
+        call.leader = call.consistency ? undefined : routes?.urlOf(key);
       }
       let batch = batches.get(call.leader);
       const hasSpace = batch ? !isFull(batch) : this.#inFlightTo(call.leader) < inFlightCountMax;
@@ -315,7 +323,7 @@ export class CallQueue {
 
   /** Sends calls whose keys are busy. @param hasPlace Counts them among the batches on the way. */
   #send(calls: readonly KeyCall[], hasPlace: boolean): void {
-    const [{ key, leader, path, isWrite, endsAt }] = calls;
+    const [{ key, leader, path, consistency, isWrite, endsAt }] = calls;
     const sentAt = now();
     /** Keys with calls that are not settled. */
     const held = new Set(calls.map(({ key }) => key));
@@ -338,7 +346,9 @@ export class CallQueue {
     const results = new BatchResults(calls, this.#connection.endpoints);
     if (hasPlace) this.#countBatch(leader, 1);
     this.#openCount++;
-    this.#connection.send({
+    this.#connection.call({
+      kind: "data",
+      consistency,
       path,
       key,
       body: `{"operations":[${calls.map(({ json }) => json)}]}`,

@@ -4,7 +4,7 @@
  * @module
  */
 import { checkOf, CommitRequest } from "../transactions/atomic.ts";
-import { batchPath, type CallQueue } from "./call_queue.ts";
+import type { CallQueue } from "./call_queue.ts";
 import type { Connection } from "../connection/connection.ts";
 import { AnkyloError, appliedError, asConflict, errorOf } from "../core/errors.ts";
 import type { JsonCodec } from "../core/numbers.ts";
@@ -15,7 +15,7 @@ import { forEachKeyOp, mutated, operations } from "./operations.ts";
 import { checkStored, needsLaterCheck } from "../schemas/schema_checks.ts";
 import { formOf } from "../schemas/schema_upserts.ts";
 import type { Call, Client, Conditional, Entry, Getting, Key } from "../types.ts";
-import { entryOf, nameOf, pathOf, type Shown } from "../core/wire.ts";
+import { entryOf, nameOf, type Shown, valueOf } from "../core/wire.ts";
 import { writeOf } from "./writes.ts";
 
 type WriteOptions = Call & Conditional & {
@@ -27,18 +27,27 @@ type KeyCalls = Pick<Client, "get" | "getEntry" | KeyOp>;
 
 type Outcome = Partial<Shown> & { readonly versionstamp: string; readonly entry?: Entry };
 
+const noOptions = {};
+
 /** Returns the methods. */
 export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls {
-  const read = async (key: Key, options: Getting = {}) => {
-    const { at, maxStaleness } = options;
-    if (at !== undefined) return await connection.during(() => entryAt(connection, key, options));
-    const path = maxStaleness === undefined ? batchPath : pathOf(batchPath, { maxStaleness });
-    const found = await queue.add({ op: "get", key }, options, path);
-    return found.status === 200 ? entryOf(key, found, connection.json) : undefined;
+  const { json } = connection;
+  // Each `async` function on the way would cost a call another promise.
+  const getEntry = (key: Key, options: Getting = noOptions): Promise<Entry | undefined> => {
+    if (options.at !== undefined) return connection.during(() => entryAt(connection, key, options));
+    return queue.add({ op: "get", key }, options, options.maxStaleness)
+      .then((found) => found.status === 200 ? entryOf(key, found, json) : undefined);
+  };
+  const get = (key: Key, options: Getting = noOptions): Promise<unknown> => {
+    if (options.at !== undefined || typeof key !== "string") {
+      return getEntry(key, options).then((entry) => entry?.value);
+    }
+    return queue.add({ op: "get", key }, options, options.maxStaleness)
+      .then((found) => found.status === 200 ? json.exact(valueOf(found), found.key) : undefined);
   };
   const write = (
     given: Pick<Write<KeyOp>, "op" | "key" | "given">,
-    options: WriteOptions = {},
+    options: WriteOptions = noOptions,
   ): Promise<Outcome> => {
     const { op } = given;
     const operation = writeOf(given, options);
@@ -67,13 +76,13 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
   };
   const method = (op: KeyOp) => {
     const call = async (key: Key, given: unknown, options?: Call) =>
-      resultOf({ op, given }, await write({ op, key, given }, options), connection.json);
+      resultOf({ op, given }, await write({ op, key, given }, options), json);
     if (operations[op].argument !== undefined) return call;
     return (key: Key, options?: Call) => call(key, undefined, options);
   };
   return {
-    get: async (key: Key, options?: Getting) => (await read(key, options))?.value,
-    getEntry: read,
+    get,
+    getEntry,
     ...forEachKeyOp(method),
   } as KeyCalls;
 }

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ignoreFailure } from "../connection/lost_session.ts";
+import { ignoreFailure } from "../connection/session.ts";
 import { withChecks } from "../arguments/checked_calls.ts";
 import { leaseSignatures } from "../arguments/signatures.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
@@ -36,7 +36,8 @@ export async function holdLease(
     throw new AnkyloError("invalid", 'Invalid lease: expected a TTL such as "10s", or { id }');
   }
   const renew = (id: string, options: Timed) =>
-    connection.send<Granted>({
+    connection.call<Granted>({
+      kind: "data",
       path: pathOf(id),
       method: "PUT",
       expects: "ttlMs",
@@ -71,7 +72,13 @@ export async function holdLease(
     connection.during(async () => {
       renewal.lose(new AnkyloError("gone", "The lease was revoked", { code: "lease_not_found" }));
       if (isRevoked) return;
-      await connection.send({ path: pathOf(id), method: "DELETE", isWrite: true, options })
+      await connection.call({
+        kind: "data",
+        path: pathOf(id),
+        method: "DELETE",
+        isWrite: true,
+        options,
+      })
         .catch((error) => {
           if (error?.problem?.code !== "lease_not_found") throw error;
         });
@@ -95,7 +102,14 @@ export async function holdLease(
 
 function grant(connection: Connection, ttl: Duration, options: Call): Promise<Granted> {
   const body = JSON.stringify({ ttl });
-  return connection.send({ path: "/v1/leases", expects: "id", body, isWrite: true, options });
+  return connection.call({
+    kind: "data",
+    path: "/v1/leases",
+    expects: "id",
+    body,
+    isWrite: true,
+    options,
+  });
 }
 
 function pathOf(id: string): string {

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { ignoreFailure } from "../connection/lost_session.ts";
+import { ignoreFailure } from "../connection/session.ts";
 import { addAbortListener, removeAbortListener } from "../core/abort_listeners.ts";
 import { batchPath } from "../keys/call_queue.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
@@ -102,12 +102,14 @@ class LockKey {
   /** Takes the lock, or renews it under a new token. It bypasses the client's batches, which may be waiting for other shards. */
   async write(options: Timed): Promise<void> {
     const condition = this.version ? { ifMatch: this.version } : { ifNoneMatch: "*" };
-    this.version = await this.#connection.send({
+    this.version = await this.#connection.call({
+      kind: "data",
       path: batchPath,
       key: this.key,
       body: JSON.stringify({ operations: [{ ...this.#operation, ...condition }] }),
       isWrite: true,
       options: this.version ? { lane: "leases", ...options } : options,
+      readsText: true,
       async read(answer) {
         const [result]: Shown[] = (await answer.json()).results;
         if (result.status !== 200) throw errorOf(result, true);
@@ -126,14 +128,15 @@ class LockKey {
     });
     try {
       const request = {
+        kind: "data",
         path: "/v1/txn",
         expects: "versionstamp",
         key,
         body,
         isWrite: true,
         options: { lane: "leases", ...options } satisfies Timed,
-      };
-      this.version = (await this.#connection.send<Shown>(request)).versionstamp;
+      } as const;
+      this.version = (await this.#connection.call<Shown>(request)).versionstamp;
     } catch (error) {
       this.#isVersionInDoubt ||= failureOf(error).remedy !== "none";
       const code = (error as AnkyloError)?.problem?.code;

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { ignoreFailure } from "../connection/lost_session.ts";
+import { ignoreFailure } from "../connection/session.ts";
 import { failureOf, isFinal } from "../core/failures.ts";
 import { host, type Timer } from "../core/host.ts";
 import type { Call, Client, Duration, Entry } from "../types.ts";

@@ -25,7 +25,8 @@ export async function indexesOf(connection: Connection, options: Timed): Promise
 }
 
 async function shownIndexes(connection: Connection, options: Timed): Promise<ShownIndex[]> {
-  return (await connection.send<{ indexes: ShownIndex[] }>({ path, options })).indexes;
+  return (await connection.call<{ indexes: ShownIndex[] }>({ kind: "admin", path, options }))
+    .indexes;
 }
 
 function indexOf(shown: ShownIndex): Index[] {
@@ -44,7 +45,8 @@ export async function createIndex(
 ): Promise<Index> {
   const endsAt = given.timeout ? connection.endOf(given) : undefined;
   const options = { ...given, endsAt };
-  const created = await connection.send<ShownIndex & { parameters?: ShownIndex }>({
+  const created = await connection.call<ShownIndex & { parameters?: ShownIndex }>({
+    kind: "admin",
     path: pathFor(name),
     method: "PUT",
     body: JSON.stringify({ unique: name.unique }),
@@ -80,8 +82,14 @@ export async function dropIndex(
   name: IndexName,
   options: Call,
 ): Promise<boolean> {
-  const request = { path: pathFor(name), method: "DELETE", isWrite: true, options };
-  return (await connection.send<{ deleted: boolean }>(request)).deleted;
+  const request = {
+    kind: "admin",
+    path: pathFor(name),
+    method: "DELETE",
+    isWrite: true,
+    options,
+  } as const;
+  return (await connection.call<{ deleted: boolean }>(request)).deleted;
 }
 
 function pathFor({ prefix, fields }: IndexName): string {

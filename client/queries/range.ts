@@ -22,7 +22,14 @@ import type {
   Scalar,
 } from "../types.ts";
 import type { JsonCodec } from "../core/numbers.ts";
-import { inOrder, momentOf, pathOf, type Shown, uncheckedEntryOf } from "../core/wire.ts";
+import {
+  consistencyOf,
+  inOrder,
+  momentOf,
+  pathOf,
+  type Shown,
+  uncheckedEntryOf,
+} from "../core/wire.ts";
 
 /** Options of a list, perhaps of some fields. */
 export type Selecting = Listing & {
@@ -58,7 +65,9 @@ export function ask<Answer = RangeAnswer>(
   options: Call,
   method?: string,
 ): Promise<Answer> {
-  return connection.send({
+  return connection.call({
+    kind: "data",
+    consistency: consistencyOf(query.maxStaleness),
     path: pathOf("/v1/kv", query),
     method,
     isWrite: !!method,
@@ -149,7 +158,8 @@ export async function countOf(
     const failed = (error: AnkyloError) => {
       if (isLate(error)) throw error;
     };
-    return await connection.send<RangeAnswer>({ path, options, failed });
+    const consistency = consistencyOf(query.maxStaleness);
+    return await connection.call<RangeAnswer>({ kind: "data", consistency, path, options, failed });
   } catch (error) {
     if (!isLate(error)) throw error;
   }
@@ -214,7 +224,8 @@ function readPage(
   const isBare = query.cursor !== undefined &&
     (query.prefix ?? query.start ?? query.end) === undefined;
   const path = pathOf("/v1/kv", isBare ? { ...query, prefix: "" } : query);
-  return connection.send<RangeAnswer>({ path, expects, options });
+  const consistency = consistencyOf(query.maxStaleness);
+  return connection.call<RangeAnswer>({ kind: "data", consistency, path, expects, options });
 }
 
 /** Reads one page. */
@@ -253,9 +264,9 @@ async function* readChildren(
   let at = momentOf(options.at);
   for (let start = "";;) {
     const path = pathOf("/v1/kv", { prefix, delimiter, at, maxStaleness, limit: 1_000 }) + start;
-    const page = await connection.send<
+    const page = await connection.call<
       RangeAnswer & { folders: { prefix?: string }[]; next: string | null }
-    >({ path, options });
+    >({ kind: "data", consistency: consistencyOf(maxStaleness), path, options });
     yield* [
       ...page.folders.flatMap(({ prefix }) => prefix ? { name: prefix, isFolder: true } : []),
       ...page.entries.flatMap(({ key }) => key ? { name: key, isFolder: false } : []),

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ignoreFailure } from "../connection/lost_session.ts";
+import { ignoreFailure } from "../connection/session.ts";
 import { withChecks } from "../arguments/checked_calls.ts";
 import { queueSignatures } from "../arguments/signatures.ts";
 import { checkedJobId, checkedQueueName } from "../core/identifiers.ts";

@@ -135,7 +135,8 @@ export class QueueCalls {
     const { lease, wait, series = new TakeSeries() } = options;
     const waitMs = wait ? millisecondsOf(wait) : 0;
     const ack = options.acks?.join() || undefined;
-    const { items = [], acks = [] } = await this.connection.send<Partial<Taken<ShownItem>>>({
+    const { items = [], acks = [] } = await this.connection.call<Partial<Taken<ShownItem>>>({
+      kind: "data",
       path: pathOf(`/v1/queue/${this.#encoded}/take`, { for: lease, wait, limit, ack }),
       method: "POST",
       key: this.#key,
@@ -179,7 +180,8 @@ export class QueueCalls {
     });
     const path = `/v1/queues/${this.#encoded}/release`;
     const released = await this.connection
-      .send({
+      .call({
+        kind: "data",
         path,
         body,
         expects: "id",
@@ -195,7 +197,8 @@ export class QueueCalls {
     { id, lease, idempotencyKey }: Extension,
     options: Timed,
   ): Promise<{ readonly id: string; readonly until: Date }> {
-    const kept = await this.connection.send<ShownItem>({
+    const kept = await this.connection.call<ShownItem>({
+      kind: "data",
       path: pathOf(`/v1/queue/${this.#encoded}/${encodeURIComponent(checkedId(id))}`, {
         for: lease,
       }),
@@ -218,7 +221,7 @@ export class QueueCalls {
     const path = pathOf(`/v1/queue/${this.#encoded}`, query);
     const { ready, delayed, leased, dead, refused, remote, oldestAgeMs, items = [] } = await this
       .connection
-      .send<QueueStats & { items?: ShownItem[] }>({ path, key: this.#key, options });
+      .call<QueueStats & { items?: ShownItem[] }>({ kind: "data", path, key: this.#key, options });
     const stats = { ready, delayed, leased, dead, oldestAgeMs, ...refused && { refused } };
     return {
       stats: remote ? { ...stats, remote } : stats,
@@ -227,9 +230,10 @@ export class QueueCalls {
   }
 
   async job(jobId: string, options: Timed): Promise<JobStatus | undefined> {
-    const found = await this.connection.send<
+    const found = await this.connection.call<
       ShownItem & { state: JobState; due: string; rerun?: true; refusals?: number }
     >({
+      kind: "data",
       path: this.#pathOfJob(jobId),
       key: this.#key,
       options,
@@ -245,7 +249,8 @@ export class QueueCalls {
   }
 
   async cancel(jobId: string, options: Cancelling & Timed): Promise<JobState | undefined> {
-    const cancelled = await this.connection.send<{ state: JobState }>({
+    const cancelled = await this.connection.call<{ state: JobState }>({
+      kind: "data",
       path: pathOf(this.#pathOfJob(jobId), { state: options.state }),
       method: "DELETE",
       key: this.#key,
@@ -267,7 +272,8 @@ export class QueueCalls {
     let count = 0;
     let after: string | undefined;
     for (;;) {
-      const page: { adopted: number; after: string | null } = await this.connection.send({
+      const page: { adopted: number; after: string | null } = await this.connection.call({
+        kind: "data",
         path: pathOf(`/v1/queues/${this.#encoded}/adopt`, { from, force: options.force, after }),
         method: "POST",
         key: this.#key,
@@ -296,9 +302,10 @@ export class QueueCalls {
     let before: string | undefined;
     while (count < limit) {
       const query = { limit: Math.min(limit - count, itemCountMax), ...selection, before };
-      const page = await this.connection.send<
+      const page = await this.connection.call<
         { redriven?: number; purged?: number; more: boolean; before: string }
       >({
+        kind: "data",
         path: pathOf(`/v1/queues/${this.#encoded}/${action}`, query),
         method: "POST",
         key: this.#key,
@@ -347,7 +354,8 @@ export class QueueCalls {
   /** Enqueues in one transaction: the retry of a partly applied batch would change the order. Never rejects. */
   async #commit(batch: readonly Addition[], texts: readonly string[]): Promise<void> {
     try {
-      const enqueued = await this.connection.send<Enqueued>({
+      const enqueued = await this.connection.call<Enqueued>({
+        kind: "data",
         path: "/v1/txn",
         expects: "versionstamp",
         body: `{"mutations":[${texts}]}`,

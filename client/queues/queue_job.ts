@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { ignoreFailure } from "../connection/lost_session.ts";
+import { ignoreFailure } from "../connection/session.ts";
 import { withChecks } from "../arguments/checked_calls.ts";
 import { jobSignatures } from "../arguments/signatures.ts";
 import type { Timed } from "../connection/connection.ts";

@@ -131,8 +131,8 @@ export async function readStored(
     const found = Promise.resolve().then(async () => {
       nextReads.delete(connection);
       const body = JSON.stringify({ reads: [...keys.keys()] });
-      const request = { path: "/v1/txn", body, key, options };
-      return (await connection.send<{ reads: (Shown | null)[] }>(request)).reads;
+      const request = { kind: "data", path: "/v1/txn", body, key, options } as const;
+      return (await connection.call<{ reads: (Shown | null)[] }>(request)).reads;
     });
     nextReads.set(connection, next = { keys, options, found });
   }

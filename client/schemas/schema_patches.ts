@@ -119,12 +119,13 @@ export class CommitEncoder {
       const found = Promise.resolve().then(async () => {
         this.#next = undefined;
         const request = {
+          kind: "data",
           path: "/v1/txn",
           body: JSON.stringify({ reads: keys }),
           key,
           options: {},
-        };
-        return (await this.#connection.send<{ reads: (Shown | null)[] }>(request)).reads;
+        } as const;
+        return (await this.#connection.call<{ reads: (Shown | null)[] }>(request)).reads;
       });
       this.#next = { keys, found };
     }

@@ -113,7 +113,13 @@ export class CommitRequest {
       // A failed check takes precedence: with it, the write that the schema refuses was not meant to apply.
       if (isPredicted(error) && this.checks.length + moreChecks.length > 0) {
         const body = JSON.stringify({ checks: [...this.checks, ...moreChecks] });
-        await this.#connection.send({ path: "/v1/txn", expects: "versionstamp", body, options });
+        await this.#connection.call({
+          kind: "data",
+          path: "/v1/txn",
+          expects: "versionstamp",
+          body,
+          options,
+        });
       }
       throw error;
     }
@@ -121,7 +127,8 @@ export class CommitRequest {
     const checks = [...this.checks, ...moreChecks, ...upserts.map(presenceCheckOf)];
     const timed = { ...options, endsAt: this.#connection.endOf(options) };
     const rest = JSON.stringify({ checks, reads, label: options.label });
-    const committed = await this.#connection.send<Committed>({
+    const committed = await this.#connection.call<Committed>({
+      kind: "data",
       path: "/v1/txn",
       expects: "versionstamp",
       body: `{"mutations":[${parts.map((part) => formOf(part))}],${rest.slice(1)}`,

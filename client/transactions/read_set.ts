@@ -148,7 +148,8 @@ export class ReadSet {
         unchangedSince,
       }));
       try {
-        await this.#connection.send({
+        await this.#connection.call({
+          kind: "data",
           path: "/v1/txn",
           expects: "versionstamp",
           body: JSON.stringify({ checks }),

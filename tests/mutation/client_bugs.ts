@@ -9,9 +9,9 @@ import type { PlantedBug } from "./mutant_runner.ts";
 export const clientBugs: readonly PlantedBug[] = [
   {
     name: "the client's writes have no name by which a node knows them again",
-    file: "client/connection/connection.ts",
-    find: 'headers["idempotency-key"] ??=',
-    replace: 'headers["x-request-id"] =',
+    file: "client/connection/retry_loop.ts",
+    find: 'headers["idempotency-key"] = this',
+    replace: 'headers["x-request-id"] = this',
     tests: ["tests/client/mod_test.ts"],
   },
   {
@@ -23,9 +23,9 @@ export const clientBugs: readonly PlantedBug[] = [
   },
   {
     name: "the client's calls that fail together come back to the same node",
-    file: "client/connection/connection.ts",
-    find: "if (url === this.#nextUrl) this.#shared.failureCount++;",
-    replace: "this.#shared.failureCount++;",
+    file: "client/connection/nodes.ts",
+    find: "if (url === this.current) this.#cursor",
+    replace: "this.#cursor",
     tests: ["tests/client/connection/connection_test.ts"],
   },
   {
@@ -34,6 +34,20 @@ export const clientBugs: readonly PlantedBug[] = [
     find: "this.#probes.get(one)?.id === id",
     replace: "this.#probes.get(one)?.id",
     tests: ["tests/client/connection/routing_test.ts"],
+  },
+  {
+    name: "the client's stale reads go to a nearer node of another cluster",
+    file: "client/connection/nearest_node.ts",
+    find: "own.includes(id)",
+    replace: "id",
+    tests: ["tests/client/connection/nearest_node_test.ts"],
+  },
+  {
+    name: "a certificate error hides that an earlier attempt may have been applied",
+    file: "client/connection/retry_loop.ts",
+    find: 'unsent === "unconnected" && write?.isInDoubt',
+    replace: "false",
+    tests: ["tests/client/connection/connection_test.ts"],
   },
   {
     name: "the client abandons a slow node that answers its probes",
@@ -58,10 +72,10 @@ export const clientBugs: readonly PlantedBug[] = [
   },
   {
     name: "the client's write takes another token for its next try",
-    file: "client/connection/connection.ts",
-    find: "this.closing.signal.throwIfAborted();",
+    file: "client/connection/retry_loop.ts",
+    find: "closing.throwIfAborted();",
     replace:
-      "this.closing.signal.throwIfAborted(); if (tryCount) headers.authorization = `Bearer ${tokenOf(this.#options, { endsAt })}`;",
+      "closing.throwIfAborted(); if (this.#progress.attemptCount) this.#token = await tokenOf(settings.options, { endsAt: Infinity });",
     tests: ["tests/client/connection/connection_test.ts"],
   },
   {
@@ -87,9 +101,9 @@ export const clientBugs: readonly PlantedBug[] = [
   },
   {
     name: "the client repeats a rejected write that its timeout cuts short",
-    file: "client/connection/connection.ts",
-    find: "now() + nextTryMs >= endsAt",
-    replace: "now() >= endsAt",
+    file: "client/connection/retry_decision.ts",
+    find: 'isUnapplied && kind === "contended"',
+    replace: "false",
     tests: ["tests/client/transactions/transaction_test.ts"],
   },
   {
@@ -108,9 +122,9 @@ export const clientBugs: readonly PlantedBug[] = [
   },
   {
     name: "every attempt to renew is cut short on a slow link",
-    file: "client/connection/connection.ts",
-    find: "attemptMsMax *= 2;",
-    replace: "attemptMsMax *= 1;",
+    file: "client/connection/retry_loop.ts",
+    find: "this.#attemptMsMax *= 2;",
+    replace: "this.#attemptMsMax *= 1;",
     tests: ["tests/client/locks/lock_queue_test.ts"],
   },
   {

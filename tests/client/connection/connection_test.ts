@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { memory } from "../../../client/memory.ts";
-import { AnkyloError, connect } from "../../../client/mod.ts";
+import { AnkyloError, type Client, connect } from "../../../client/mod.ts";
 import { patient, recorded, steppedTime } from "../stand_ins.ts";
 
 Deno.test("a read that may be stale goes to any node, with all that this client has seen", async () => {
@@ -209,5 +209,58 @@ Deno.test("the client backs off after a 429 inside a batch, even if the next nod
     deepEqual(waitedAfter, [2]);
   } finally {
     globalThis.setTimeout = set;
+  }
+});
+
+/** Fails as Node's `fetch` does. */
+function failingWith(code: string): Promise<never> {
+  const cause = Object.assign(new Error(code), { code });
+  return Promise.reject(new TypeError("fetch failed", { cause }));
+}
+
+Deno.test("without a trusted node, a call tries each once and says that nothing was sent", async () => {
+  const calls: ((db: Client) => Promise<unknown>)[] = [
+    (db) => db.get("k"),
+    (db) => db.set("k", 1),
+    (db) => db.atomic().add("n").commit(),
+    (db) => db.queue("q").add(1),
+    (db) => db.lease("10s"),
+    (db) => db.watch({})[Symbol.asyncIterator]().next(),
+  ];
+  for (const call of calls) {
+    const { asked, fetch } = recorded((input) =>
+      failingWith(`${input}`.startsWith("https://b/") ? "ECONNREFUSED" : "CERT_HAS_EXPIRED")
+    );
+    await using db = connect(["https://a", "https://b", "https://c"], { fetch, ...patient });
+    const message = /CERT_HAS_EXPIRED\. Nothing was sent\..*tlsCa.*ANKYLO_TLS_CA/;
+    await rejects(call(db), { code: "unavailable", message });
+    deepEqual(asked.map(({ url }) => new URL(url).host), ["a", "b", "c"]);
+  }
+});
+
+Deno.test("calls that meet a certificate error together all reach the trusted node", async () => {
+  const inner = memory();
+  const fetch: typeof globalThis.fetch = (input, init) =>
+    `${input}`.startsWith("https://c/") ? inner(input, init) : failingWith("CERT_HAS_EXPIRED");
+  await using db = connect(["https://a", "https://b", "https://c"], { fetch, ...patient });
+  await Promise.all(Array.from({ length: 20 }, () => db.atomic().add("n").commit()));
+  equal(await db.get("n"), 20);
+});
+
+Deno.test("a certificate error does not settle a write that may have been applied", async () => {
+  const inner = memory();
+  // `fetch` reports a refused connection also if it has resent the request.
+  for (const first of ["ECONNRESET", "ECONNREFUSED"]) {
+    const codes: string[] = [];
+    const fetch: typeof globalThis.fetch = async (input, init) => {
+      if (codes.length > 0) return await failingWith(codes.shift() as string);
+      const response = await inner(input, init);
+      response.headers.set("ankylo-retry-scope", "s");
+      return response;
+    };
+    await using db = connect("https://a", { fetch, routing: false, ...patient });
+    await db.add("n");
+    codes.push(first, "CERT_HAS_EXPIRED");
+    await rejects(db.add("n"), { code: "unknown", message: /may have been applied.*tlsCa/ });
   }
 });

@@ -1,5 +1,6 @@
 import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
 import { cp } from "node:fs/promises";
+import { settingsOf } from "../../../../client/connection/connection_settings.ts";
 import { Routing } from "../../../../client/connection/routing.ts";
 import { createServer, readConfig, type Server } from "../../../../server/mod.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
@@ -12,7 +13,7 @@ const get = async ({ url }: Server, path: string) => await (await fetch(url + pa
 
 /** Returns the URL to which a client of one URL sends its writes after reading the shard map. */
 async function targetOf({ url }: Server): Promise<string> {
-  const routing = new Routing([url], {}, new AbortController().signal);
+  const routing = new Routing(settingsOf([url], {}), new AbortController().signal);
   await untilHolds(async () => {
     routing.routes();
     await routing.refreshing;
