@@ -145,9 +145,9 @@ export async function buildClient(stage: string): Promise<void> {
       // The declaration of an inferred type imports it by its absolute URL.
       .replaceAll(
         `"${new URL("../../client/", import.meta.url)}`,
-        name.includes("/") ? '"../' : '"./',
+        `"${"../".repeat(name.split("/").length - 1) || "./"}`,
       )
-      .replaceAll(/("\.\.?\/(?!server\/)[\w/]+)\.ts"/g, '$1.js"');
+      .replaceAll(/("(?:\.\.?\/)+(?!server\/)[\w/]+)\.ts"/g, '$1.js"');
     const head = name.endsWith(".d.ts") ? '/// <reference lib="esnext.disposable" />\n' : "";
     Deno.writeTextFileSync(path, head + code);
   }

@@ -72,7 +72,7 @@ Deno.test("the npm packages install and run", { ignore: !isSweep }, async (t) =>
     await t.step("the client alone, with types", async (t) => {
       const cwd = await install(packages["ankylo-client"], { home });
       equal(await sh("ls node_modules/ankylo-client/lib", { cwd }), "client\n");
-      deepEqual(await sh("ls node_modules", { cwd }), "ankylo-client\n");
+      deepEqual(await sh("ls node_modules", { cwd }), "ankylo-client\nundici\n");
       await useClient(cwd, "ankylo-client", '"http://127.0.0.1", { fetch: memory() }');
       Deno.copyFileSync(`${cwd}/app.js`, `${cwd}/typed.ts`);
       const wrong = 'import { connect } from "ankylo-client"; connect(7);';

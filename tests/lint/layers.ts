@@ -197,6 +197,7 @@ const modules: readonly Module[] = [
     entryPoints: [
       "client/mod.ts",
       "client/memory.ts",
+      "client/http/default_web.ts",
       "client/keyv.ts",
       "client/testing.ts",
       "client/transport.ts",

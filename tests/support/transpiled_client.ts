@@ -29,7 +29,12 @@ export async function transpileClient(
       .replaceAll(/"npm:undici@[\d.]+/g, '"undici');
     await Deno.writeTextFile(path, text);
   }
-  const undici = new URL(".", import.meta.resolve("npm:undici@8.14.1/package.json"));
-  cpSync(undici, `${folder}/node_modules/undici`, { recursive: true });
+  installUndici(folder);
   await Deno.writeTextFile(`${folder}/package.json`, '{ "type": "module" }');
+}
+
+/** Copies undici from Deno's cache into a project, which needs no network. */
+export function installUndici(project: string): void {
+  const source = new URL(".", import.meta.resolve("npm:undici@8.14.1/package.json"));
+  cpSync(source, `${project}/node_modules/undici`, { recursive: true });
 }
