@@ -83,6 +83,8 @@ export type Decision =
     readonly progress: Progress;
     readonly delayMs?: number;
     readonly error: AnkyloError;
+    /** How long-running work is to treat the error. */
+    readonly kind: FailureKind;
   }
   | {
     readonly action: "retry";
@@ -126,6 +128,11 @@ export function attemptMsOf({ attemptCount, skippedCount, refusedCount }: Progre
   return 1_000 * 2 ** (attemptCount - skippedCount - refusedCount);
 }
 
+/** Returns the progress once a node has responded. That node is trusted, so the request can still succeed there. */
+export function afterResponse(progress: Progress): Progress {
+  return { ...progress, wasSent: true, distrust: undefined };
+}
+
 /** Returns what a request does after a failed attempt. */
 export function decide(before: Progress, failed: FailedAttempt, situation: Situation): Decision {
   const { error } = failed;
@@ -137,16 +144,16 @@ export function decide(before: Progress, failed: FailedAttempt, situation: Situa
     // A node that checks the token or a quota, or a proxy, refuses without a look at earlier attempts.
     return { action: "throw", error: remedy === "none" ? error : before.doubt ?? error };
   }
-  const progress = advanced(before, failed, situation);
+  const progress = advanced(error.problem ? afterResponse(before) : before, failed, situation);
   const { attemptCount, doubt, distrust, retryAfterMs } = progress;
   if (!failed.isWithdrawn && policy.isLast(error, attemptCount)) {
-    return { action: "giveUp", progress, error: doubt ?? error };
+    return { action: "giveUp", progress, error: doubt ?? error, kind };
   }
   if (distrust) {
     const [url] = distrust.untried;
-    return url === undefined
-      ? { action: "giveUp", progress, error: certificateError(distrust.error, progress) }
-      : { action: "retry", progress, reserveMs: 0, url };
+    if (url !== undefined) return { action: "retry", progress, reserveMs: 0, url };
+    const refusal = certificateError(distrust.error, progress);
+    return { action: "giveUp", progress, error: refusal, kind: "unreachable" };
   }
   const skipped = { ...progress, skippedCount: progress.skippedCount + 1 };
   if (failed.isFollower) return { action: "follow", progress: skipped };
@@ -162,7 +169,7 @@ export function decide(before: Progress, failed: FailedAttempt, situation: Situa
   }
   const roundCount = progress.overloadCount;
   const delayMs = overloadDelayMs(retryAfterMs, { roundCount, leftMs, random });
-  if (delayMs > leftMs) return { action: "giveUp", progress, delayMs, error: doubt ?? error };
+  if (delayMs > leftMs) return { action: "giveUp", progress, delayMs, error: doubt ?? error, kind };
   const waited = { ...progress, overloadCount: roundCount + 1, retryAfterMs: undefined };
   return { action: "retry", progress: waited, delayMs, reserveMs };
 }
@@ -176,8 +183,7 @@ function advanced(before: Progress, failed: FailedAttempt, { policy, urls }: Sit
     : before.retryAfterMs;
   // A command has its own rule for when to stop, and its own advice.
   const begun = unsent === "certificate" && policy.isTimed ? { error, untried: urls } : undefined;
-  // A node that responds is trusted, so the request can still succeed there.
-  const distrust = error.problem ? undefined : before.distrust ?? begun;
+  const distrust = before.distrust ?? begun;
   return {
     ...before,
     attemptCount: before.attemptCount + 1,

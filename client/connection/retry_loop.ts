@@ -28,6 +28,7 @@ import type { Nodes } from "./nodes.ts";
 import { methodOf, type StatedRequest, type Timed } from "./request.ts";
 import type { Permit, RequestLanes } from "./request_lanes.ts";
 import {
+  afterResponse,
   attemptMsOf,
   decide,
   type Decision,
@@ -258,6 +259,7 @@ export class RetryLoop<Answer> {
     const isWrite = request.isWrite && unsent !== "certificate";
     let error = attemptError(thrown, { url, isWrite, isLate: overdue === "late", endpoints });
     if (write?.failed(error)) {
+      this.#progress = afterResponse(this.#progress);
       if (now() < this.#endsAt) return void request.failed?.(error, write.isInDoubt);
       // The response only asks the client for another attempt, so the call fails for lack of time.
       error = timedOut(`The write timed out before ${url} could accept it`, endpoints);
@@ -293,7 +295,7 @@ export class RetryLoop<Answer> {
     this.#learn(failed, decision.progress);
     if (decision.action === "follow") await nodes.searchLeader.follow(leftMs, signal);
     else if (decision.delayMs !== undefined) await sleep(decision.delayMs, signal);
-    if (decision.action === "giveUp") throw this.#ending(decision.error, kind);
+    if (decision.action === "giveUp") throw this.#ending(decision.error, decision.kind);
     this.#checkTimeLeft(attempt, failed, decision);
     return decision.action === "retry" ? decision.url : undefined;
   }

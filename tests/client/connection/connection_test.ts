@@ -264,3 +264,16 @@ Deno.test("a certificate error does not settle a write that may have been applie
     await rejects(db.add("n"), { code: "unknown", message: /may have been applied.*tlsCa/ });
   }
 });
+
+Deno.test("a write keeps retrying at a trusted node that has told it its scope", async () => {
+  const inner = memory();
+  const headers = { "ankylo-retry-scope": "s" };
+  let count = 0;
+  const fetch: typeof globalThis.fetch = async (input, init) => {
+    if (`${input}`.startsWith("https://a/")) return await failingWith("CERT_HAS_EXPIRED");
+    if (count++ > 0) return await (count === 2 ? failingWith("ECONNRESET") : inner(input, init));
+    return Response.json({ code: "retry_scope_changed" }, { status: 428, headers });
+  };
+  await using db = connect(["https://a", "https://b"], { fetch, routing: false, ...patient });
+  equal(await db.add("n"), 1);
+});
