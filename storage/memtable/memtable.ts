@@ -338,6 +338,14 @@ class MemtableCursor implements Cursor {
   next(): void {
     const older = this.#rows.older[this.#row];
     if (older !== none) return this.#showVersion(older);
+    this.#showNextKey();
+  }
+
+  nextKey(): void {
+    this.#showNextKey();
+  }
+
+  #showNextKey(): void {
     if (this.#changeCount !== this.#tree.changeCount) this.#locate(this.key);
     this.#slot++;
     this.#showNewestHere();
@@ -428,6 +436,11 @@ class PartCursor extends MemtableCursor {
 
   override next(): void {
     super.next();
+    this.#skipOthers();
+  }
+
+  override nextKey(): void {
+    super.nextKey();
     this.#skipOthers();
   }
 

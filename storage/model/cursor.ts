@@ -53,6 +53,8 @@ export interface Cursor {
   seekToLast(): void;
   /** Goes one entry on. Only if `isValid`. */
   next(): void;
+  /** Goes to the first entry of the next key, faster than by steps. Call it through {@linkcode skipKey}. */
+  nextKey?(): void;
   /** Goes one entry back. Only if `isValid`. */
   previous(): void;
   /**
@@ -70,4 +72,18 @@ export interface Cursor {
 export interface ValueSink {
   /** Returns false, without any effect, to refuse a value. It must refuse any that has an expiry. */
   take(value: Omit<Cursor, "key">, keySize: number): boolean;
+}
+
+/** The steps over the versions of a key before a seek replaces them. */
+export const skippedCountMax = 12;
+
+/** Moves a cursor to the first entry of the next key. Only if it `isValid`, and after a forward move. */
+export function skipKey(cursor: Cursor): void {
+  if (cursor.nextKey !== undefined) return cursor.nextKey();
+  const { key } = cursor;
+  cursor.next();
+  for (let count = 0; cursor.isValid && cursor.key === key; count++) {
+    if (count === skippedCountMax) return cursor.seek(`${key}\0`, versionMax);
+    cursor.next();
+  }
 }

@@ -16,7 +16,7 @@
  *
  * @module
  */
-import { type Cursor, EntryKind, type ValueSink } from "../model/cursor.ts";
+import { type Cursor, EntryKind, skipKey, type ValueSink } from "../model/cursor.ts";
 import { mapReads } from "./read_ahead.ts";
 
 const noBytes = new Uint8Array(0);
@@ -91,6 +91,17 @@ export class MergeCursor implements Cursor {
     } while (
       heap.length > 0 && heap[0].cursor.version === version && heap[0].cursor.key === key
     );
+    this.#show();
+  }
+
+  /** Only the sources that have the key move, and each in its own way. */
+  nextKey(): void {
+    const { key } = this;
+    const heap = this.#heap;
+    do {
+      skipKey(heap[0].cursor);
+      this.#settleRoot();
+    } while (heap.length > 0 && heap[0].cursor.key === key);
     this.#show();
   }
 

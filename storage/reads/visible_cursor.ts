@@ -19,7 +19,14 @@
  * @module
  */
 import type { Drop } from "../model/catalog.ts";
-import { type Cursor, EntryKind, type ValueSink, versionMax } from "../model/cursor.ts";
+import {
+  type Cursor,
+  EntryKind,
+  skipKey,
+  skippedCountMax,
+  type ValueSink,
+  versionMax,
+} from "../model/cursor.ts";
 import { ReadAhead } from "./read_ahead.ts";
 import { DeadRangeSkipper, type WrittenKeys } from "../mvcc/dead_range_skipper.ts";
 import type { DeadRange, DeadRanges } from "../mvcc/dead_ranges.ts";
@@ -31,9 +38,6 @@ import { isOutline, isShortened, wholeValueOf } from "../sstable/block_outline.t
 import type { ReadTask } from "./read_task.ts";
 
 const noBytes = new Uint8Array(0);
-
-/** The steps over hidden entries before a seek replaces them. */
-const skippedCountMax = 12;
 
 /** Skipping a dead range counts as this many keys towards a pause. */
 const keysPerSkip = 32;
@@ -295,13 +299,8 @@ export class VisibleCursor {
 
   /** Moves beyond the current key. */
   #skipKey(key: string): void {
-    const inner = this.#inner;
     this.#reach(key, true);
-    inner.next();
-    for (let count = 0; inner.isValid && inner.key === key; count++) {
-      if (count === skippedCountMax) return inner.seek(`${key}\0`, versionMax);
-      inner.next();
-    }
+    skipKey(this.#inner);
   }
 
   /** Moves back to the next visible value. The inner cursor is on the oldest entry of a key. */

@@ -41,7 +41,10 @@ const entryArbitrary = fc.record({
   source: fc.integer({ min: 0, max: 4 }),
 });
 const moveArbitrary = fc.oneof(
-  { weight: 4, arbitrary: fc.constantFrom("next" as const, "previous" as const) },
+  {
+    weight: 4,
+    arbitrary: fc.constantFrom("next" as const, "nextKey" as const, "previous" as const),
+  },
   {
     weight: 1,
     arbitrary: fc.record({
@@ -85,7 +88,14 @@ Deno.test("MergeCursor matches one sorted array in both directions; the first so
         let at = 0;
         equal(shown(cursor), text(at));
         for (const move of moves) {
-          if (move === "next" || move === "previous") {
+          if (move === "nextKey") {
+            if (!cursor.isValid) continue;
+            const { key, version } = cursor;
+            // It must follow a forward move.
+            cursor.seek(key, version);
+            cursor.nextKey();
+            while (merged[at]?.key === key) at++;
+          } else if (move === "next" || move === "previous") {
             if (!cursor.isValid) continue;
             if (move === "next") cursor.next();
             else cursor.previous();
