@@ -42,6 +42,7 @@ export function openClientDatabase(
     watches: router.watches,
     history: parts.history,
     identify: (touched) => router.identify(touched),
+    leadsAll: (touched) => router.leadsAll(touched),
     hasSeveralShards: () => parts.control.shardMap.count > 1,
     shardOf: (key) => parts.control.shardMap.shardOf(key),
     recoveredVersion: (deadlineMs) => recoveredVersion(parts, { deadlineMs }),

@@ -21,7 +21,7 @@
 import type { Random } from "../../storage/env/mod.ts";
 import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import type { RequestIdentity } from "../shard/api/database.ts";
-import type { Footprint } from "../shard/commands/footprint.ts";
+import { firstKey, type Footprint } from "../shard/commands/footprint.ts";
 import type { Leader } from "../shard/replica/leader.ts";
 import { ShardMap } from "../shard/model/shard_map.ts";
 import type { ReadGate } from "../shard/replica/read_gate.ts";
@@ -143,6 +143,11 @@ export class Router {
   groupOf(key: string): GroupView {
     const { map, routes } = this.#currentTable;
     return routes[map.shardOf(key)].group;
+  }
+
+  /** Tells whether all keys of a command are in one shard, which this node leads. */
+  leadsAll(touched: Footprint): boolean {
+    return !this.transactions.spans(touched) && this.groupOf(firstKey(touched)).isLeader;
   }
 
   /** Returns a new request identity if a command spans shards, so that its steps can be retried safely. */

@@ -16,6 +16,7 @@
 import { type Clock, invariant } from "../../storage/env/mod.ts";
 import { type Catalog, tryGets } from "../../storage/mod.ts";
 import { footprint } from "./commands/command.ts";
+import type { Footprint } from "./commands/footprint.ts";
 import { type AbandonedSpan, checkKept } from "./model/abandoned_span.ts";
 import type {
   BatchOperation,
@@ -106,6 +107,8 @@ export interface LocalDatabaseConfig extends CommandWriterConfig {
   checkServing?(): void;
   /** Returns the version of the last forced recovery, or 0. @throws {ShardError} */
   recoveredVersion?(deadlineMs: number): Promise<number>;
+  /** Tells whether all keys of a command are in one shard, which this node leads. */
+  leadsAll?(touched: Footprint): boolean;
 }
 
 /** See {@linkcode Database} for the contract of each method. */
@@ -191,6 +194,10 @@ export class LocalDatabase implements Database, ShardReader {
 
   getNow(key: string): GetResult | undefined {
     return this.#points.getNow(key);
+  }
+
+  getCached(key: string, snapshot: SnapshotHold): GetResult | undefined {
+    return this.#points.getCached(key, snapshot);
   }
 
   getMany(

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { hasNumber, traitsOf } from "../../node/mod.ts";
+import { type Command, hasNumber, traitsOf } from "../../node/mod.ts";
 import { mapInSteps, runSteps, type Steps, sumBy } from "../../../storage/env/mod.ts";
 import { submit } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
@@ -51,6 +51,7 @@ import {
   enqueueSchema,
   type EnqueuingTransaction,
   isAck,
+  isPlain,
   readAck,
   readCancel,
   readEnqueue,
@@ -184,9 +185,13 @@ async function runReserved(
     return await runEnqueuing(exchange, command, options);
   }
   const isRepeatable = mutations.length === 0 && options.request === undefined;
-  if (isRepeatable && !checks.some((check) => "range" in check)) {
-    const small = await readUnmeasured(exchange, command);
-    if (small !== undefined) return small;
+  if (mutations.every(isPlain) && !checks.some((check) => "range" in check)) {
+    const small = await (isRepeatable
+      ? readUnmeasured(exchange, command)
+      : writeUnmeasured(exchange, { ...command, mutations }, options));
+    if (small !== undefined) {
+      return small;
+    }
   }
   const measuredBytes = await reserveValues(exchange, { returned, examined });
   const result = await runEnqueuing(exchange, command, options);
@@ -208,6 +213,23 @@ function readUnmeasured(
     memory.needForValues(sizeOfReads(read) + entryOverheadBytes * read.reads.length);
     return read;
   });
+}
+
+/** Runs a transaction through the log if neither its values nor its response need a reservation. */
+async function writeUnmeasured(
+  exchange: Exchange,
+  command: Extract<Command, { kind: "transaction" }>,
+  options: Parameters<typeof runEnqueuing>[2],
+): Promise<CommittedWithJobs | undefined> {
+  const budgetBytes = exchange.resources.memory.unreservedValuesBytes -
+    entryOverheadBytes * command.reads.length;
+  if (budgetBytes <= 0) return undefined;
+  const result = await submit(exchange, command, { ...options, budgetBytes });
+  if (result.outcome === "invalid") return undefined;
+  const committed = committedOf(exchange, command, result);
+  const excess = reserveExcess(exchange, { measuredBytes: 0, foundBytes: sizeOfReads(committed) });
+  if (excess !== undefined) await excess;
+  return committed;
 }
 
 function sizeOfReads({ reads }: CommittedWithJobs): number {

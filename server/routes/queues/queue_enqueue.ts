@@ -414,7 +414,7 @@ function checkCancelsComeFirst({ mutations }: EnqueuingTransaction): void {
   }
 }
 
-function isPlain(operation: Mutation | Enqueue | Ack | Cancel): operation is Mutation {
+export function isPlain(operation: Mutation | Enqueue | Ack | Cancel): operation is Mutation {
   return !isEnqueue(operation) && !isAck(operation) && !isCancel(operation);
 }
 

@@ -187,8 +187,8 @@ export interface WriteOptions {
   /** Set if the values are old ones, as in a restore. Indexes then refuse none for its content type. */
   readonly isVerbatim?: boolean;
   /**
-   * Only for a transaction without mutations, range checks or `request`. It is `invalid` unless its values are in this
-   * node's memory, and within this size.
+   * Only for a transaction without range checks. It is `invalid`, and has no effect, if the values that it reads are
+   * larger, or if it bypasses the log and they are not in this node's memory. Through the log, they may still grow.
    */
   readonly budgetBytes?: number;
   /**

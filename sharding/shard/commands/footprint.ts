@@ -164,7 +164,12 @@ interface ProbeTarget {
   readonly clock: Pick<Clock, "monotonicMs" | "yield">;
   /** Receives `storedBytes`; by default the footprint that is probed. */
   readonly noted?: Footprint;
+  /** The probe stops with an {@linkcode OverBudgetError} once the values that it has found are larger. */
+  readonly budgetBytes?: number;
 }
+
+/** The values of a command exceed the budget of its probe. The command has not been proposed. */
+export class OverBudgetError extends Error {}
 
 /**
  * As `probe`, without holding up the thread. Returns a promise only if it has to pause or to wait for the disk,
@@ -181,7 +186,10 @@ export function probeInSlices(footprint: Footprint, target: ProbeTarget): void |
   if (isBlind && !isLarge && footprint.claims === undefined) return;
   return isLarge || (!isBlind && replica.readPolicy?.isSlow === true)
     ? runLoadSteps(probeInSteps(footprint, target), clock)
-    : noteStored(target.noted ?? footprint, probeNow(footprint, replica, request));
+    : noteStored(
+      target.noted ?? footprint,
+      withinBudget(probeNow(footprint, replica, request), target),
+    );
 }
 
 /** Probes each key of a footprint separately, so that their blocks load in parallel. Leaves out `past`. */
@@ -246,15 +254,18 @@ function noteStored(footprint: Footprint, sizeBytes: number): void {
   if (sizeBytes >= notedBytesMin) footprint.storedBytes = sizeBytes;
 }
 
-function* probeInSteps(
-  footprint: Footprint,
-  { replica, request, noted = footprint }: ProbeTarget,
-): LoadSteps {
+function withinBudget(sizeBytes: number, { budgetBytes = Infinity }: ProbeTarget): number {
+  if (sizeBytes > budgetBytes) throw new OverBudgetError();
+  return sizeBytes;
+}
+
+function* probeInSteps(footprint: Footprint, target: ProbeTarget): LoadSteps {
+  const { replica, request, noted = footprint } = target;
   using task = new ReadTask();
   const { store } = replica;
   const { past } = footprint;
   let storedBytes = 0;
-  const onValue = (sizeBytes: number): void => void (storedBytes += sizeBytes);
+  const onValue = (sizeBytes: number): void => void withinBudget(storedBytes += sizeBytes, target);
   for (const treeKey of requestKeysOf(footprint, request)) {
     yield* task.enqueue(() => store.get(treeKey, replica.newestVersion));
   }

@@ -47,6 +47,7 @@ export function countedFootprint(touched: Footprint, { rules }: Ruled): Footprin
     index,
     touched: countedFootprint(touched, { rules }),
   }));
-  const reads = [...new Set([...touched.reads, ...touched.writes])];
+  // A key that is read twice counts twice in the size of the result.
+  const reads = [...touched.reads, ...new Set(touched.writes).difference(new Set(touched.reads))];
   return operations === undefined ? { ...touched, reads } : { ...touched, reads, operations };
 }

@@ -12,7 +12,7 @@
  * @module
  */
 import { ReadTask, tryGet } from "../../../storage/mod.ts";
-import type { GetResult, ReadOptions, StoredValue } from "../api/database.ts";
+import type { GetResult, ReadOptions, SnapshotHold, StoredValue } from "../api/database.ts";
 import { ShardError } from "../model/errors.ts";
 import { checkDeadline, isLogBlocked, toShardError } from "../model/failures.ts";
 import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
@@ -94,6 +94,21 @@ export class PointReader {
       return this.#overdueExpiry(found.value) === undefined ? found : undefined;
     } catch {
       // `get` will fail in the same way, and then repair the cause or report it.
+      return undefined;
+    }
+  }
+
+  /** As `getNow`, at the version of a snapshot. */
+  getCached(key: string, snapshot: SnapshotHold): GetResult | undefined {
+    const { placed, replica } = this.#config;
+    if (isPlaced(placed) || this.#missCount > 1 || this.#pause !== undefined) return undefined;
+    this.#budget.sizeBytesMax = this.#config.resultSizeBytesMax ?? Infinity;
+    try {
+      const found = tryGet(localGet(replica, key, this.#versions.versionOf(snapshot)));
+      this.#chargeBudget(found?.value?.bytes.length ?? 0);
+      return found;
+    } catch {
+      // As in `getNow`.
       return undefined;
     }
   }

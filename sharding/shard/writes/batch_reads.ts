@@ -9,6 +9,7 @@ import type {
   BatchOperationResult,
   BatchOptions,
   Database,
+  GetResult,
   ReadOptions,
   SnapshotHold,
   SnapshotHolder,
@@ -27,6 +28,8 @@ export interface BatchSource extends Pick<Database, "get"> {
   readonly resultSizeBytesMax?: number;
   /** Shared by the batches of a node, whose budgeted reads take turns. */
   readonly steps?: { last?: Promise<unknown> };
+  /** Reads a key if that needs no wait. */
+  getCached?(key: string, snapshot: SnapshotHold): GetResult | undefined;
   /** Pins the version that a read of some keys sees now. */
   hold(holder: SnapshotHolder, keys: readonly string[]): Promise<SnapshotHold>;
 }
@@ -46,9 +49,19 @@ export async function readAll(
   try {
     for (let at = 0; at < keys.length && sizeBytes <= sizeBytesMax; at += stepCount) {
       if (at > 0 && at % readCountPerYield < stepCount) await source.clock.yield();
-      const found = await Promise.all(
-        keys.slice(at, at + stepCount).map((key) => readOne(key, { deadlineMs, snapshot, source })),
-      );
+      const some = keys.slice(at, at + stepCount);
+      const found: BatchOperationResult[] = [];
+      for (const key of source.clock.monotonicMs() < deadlineMs ? some : []) {
+        const result = source.getCached?.(key, snapshot);
+        if (result === undefined) break;
+        found.push({ kind: "read", result });
+      }
+      if (found.length < some.length) {
+        const options = { deadlineMs, snapshot, source };
+        found.push(
+          ...await Promise.all(some.slice(found.length).map((key) => readOne(key, options))),
+        );
+      }
       for (const result of found) {
         if (sizeBytes > sizeBytesMax) break;
         if (result.kind === "read") sizeBytes += result.result.value?.bytes.length ?? 0;
@@ -73,20 +86,35 @@ export async function readWithinBudget(
   const snapshot = await source.hold({ kind: "read", owner: "batch" }, keys);
   const results: BatchOperationResult[] = [];
   let sizeBytes = 0;
-  const read = async (key: string): Promise<BatchOperationResult | undefined> => {
-    const one = await readOne(key, { deadlineMs, snapshot, source });
-    const valueBytes = one.kind === "read" ? one.result.value?.bytes.length ?? 0 : 0;
+  let yieldedAt = 0;
+  let hasTime = clock.monotonicMs() < deadlineMs;
+  const fits = (found: GetResult | undefined): boolean => {
+    const valueBytes = found?.value?.bytes.length ?? 0;
     countBuffer(valueBytes);
     sizeBytes += valueBytes;
-    return sizeBytes > budgetBytes ? undefined : one;
+    return sizeBytes <= budgetBytes;
+  };
+  const read = async (key: string): Promise<BatchOperationResult | undefined> => {
+    const one = await readOne(key, { deadlineMs, snapshot, source });
+    return fits(one.kind === "read" ? one.result : undefined) ? one : undefined;
   };
   try {
     while (results.length < keys.length) {
       const at = results.length;
+      if (at - yieldedAt >= readCountPerYield) {
+        yieldedAt = at;
+        await clock.yield();
+        hasTime = clock.monotonicMs() < deadlineMs;
+      }
+      const cached = hasTime ? source.getCached?.(keys[at], snapshot) : undefined;
+      if (cached !== undefined) {
+        if (!fits(cached)) return [];
+        results.push({ kind: "read", result: cached });
+        continue;
+      }
       const meanBytes = at === 0 ? valueSizeBytesDefault : (sizeBytes + 1) / at;
       const fittingCount = Math.floor((budgetBytes - sizeBytes) / meanBytes);
       const some = keys.slice(at, at + Math.min(stepCountOf(source), fittingCount + 1));
-      if (at > 0 && at % readCountPerYield + some.length >= readCountPerYield) await clock.yield();
       // Batches that resume together would all read before any counts. A step that has to wait gives up its turn.
       const turn = Promise.resolve(steps.last);
       const step = turn.then(() => Promise.all(some.map(read)));

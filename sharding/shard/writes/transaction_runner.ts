@@ -4,8 +4,10 @@
  *
  * @module
  */
-import type { CommandResult, ReadOptions, WriteOptions } from "../api/database.ts";
+import type { CommandResult, Database, ReadOptions, WriteOptions } from "../api/database.ts";
 import { hasRanges } from "../commands/check.ts";
+import { footprint } from "../commands/command.ts";
+import { type Footprint, OverBudgetError } from "../commands/footprint.ts";
 import {
   readsSizeBytesMax,
   rememberedReadsSizeBytesMax,
@@ -16,13 +18,16 @@ import { runWithLargeReads } from "./large_reads.ts";
 import { RangeTransactions, type RangeTransactionsConfig } from "./range_transactions.ts";
 import type { CommandWriter, CommandWriterConfig } from "./writer.ts";
 
-type Config = CommandWriterConfig & Pick<RangeTransactionsConfig, "recoveredVersion">;
+type Config = CommandWriterConfig & Pick<RangeTransactionsConfig, "recoveredVersion"> & {
+  /** Tells whether all keys of a command are in one shard, which this node leads. */
+  leadsAll?(touched: Footprint): boolean;
+};
 type EvaluationOptions = Pick<ReadOptions & WriteOptions, "deadlineMs" | "at" | "budgetBytes">;
 
 /** The parts of a database that its transactions use. */
 export interface TransactionTarget {
   readonly writer: CommandWriter;
-  readonly reader: RangeTransactionsConfig["reader"];
+  readonly reader: RangeTransactionsConfig["reader"] & Pick<Database, "measure">;
   /** Evaluates the checks of keys and the reads, without the log. */
   evaluate(
     command: Transaction,
@@ -54,6 +59,9 @@ export class TransactionRunner {
 
   /** See `Database.run`. */
   run(command: Transaction, options: WriteOptions): Promise<CommandResult> {
+    if (options.budgetBytes !== undefined && !bypassesLog(command, options)) {
+      return this.#runWithinBudget(command, options, options.budgetBytes);
+    }
     const { resultSizeBytesMax = Infinity, valueSizeBytesMax } = this.#config;
     const mostBytes = Math.min(
       command.reads.length * valueSizeBytesMax,
@@ -62,6 +70,32 @@ export class TransactionRunner {
     return mostBytes <= resultSizeBytesMax || bypassesLog(command, options)
       ? this.#runWithinClusterLimit(command, options)
       : this.#runWithinNodeLimit(command, options);
+  }
+
+  /** The leader reads the values before it proposes a command, so only other nodes have to measure them. */
+  async #runWithinBudget(
+    command: Transaction,
+    options: WriteOptions,
+    budgetBytes: number,
+  ): Promise<CommandResult> {
+    const { writer, reader } = this.#target;
+    const { reads } = command;
+    const refusal = {
+      outcome: "invalid",
+      key: reads[0],
+      reason: "the values exceed the budget",
+    } as const;
+    if (this.#config.leadsAll?.(footprint(command)) !== true) {
+      const limits = { sizeBytesMax: budgetBytes + 1, deadlineMs: options.deadlineMs };
+      if (await reader.measure(reads, limits) > budgetBytes) return refusal;
+      return await writer.run(command, { ...options, budgetBytes: undefined });
+    }
+    try {
+      return await writer.run(command, options);
+    } catch (error) {
+      if (error instanceof OverBudgetError) return refusal;
+      throw error;
+    }
   }
 
   /** Measures the reads first, because replicas cannot apply the lower limit of a node with little memory. */

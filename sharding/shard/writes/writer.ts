@@ -45,6 +45,7 @@ import type { ReadGate } from "../replica/read_gate.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
 import { runBatch } from "./batch.ts";
 import { BatchSubmitter, type Write } from "./batch_commands.ts";
+import type { BatchSource } from "./batch_reads.ts";
 import { sharedRoleOf } from "./command_roles.ts";
 import { RecordedResults, type RecordReader } from "./recorded_results.ts";
 
@@ -79,7 +80,10 @@ export interface CommandWriterConfig {
 }
 
 /** The reads that writes depend on. */
-type Reader = Pick<Database, "get" | "catalog" | "hold"> & RecordReader;
+type Reader =
+  & Pick<Database, "get" | "catalog" | "hold">
+  & Pick<BatchSource, "getCached">
+  & RecordReader;
 
 /** Runs the commands, batches and lease requests that one node receives. */
 export class CommandWriter {
@@ -152,6 +156,7 @@ export class CommandWriter {
       clock: this.#config.clock,
       resultSizeBytesMax: this.#config.resultSizeBytesMax,
       get: (key, readOptions) => this.#reader.get(key, readOptions),
+      getCached: (key, snapshot) => this.#reader.getCached?.(key, snapshot),
       hold: async (holder, keys) => {
         const fresh = () => this.#config.gate.version({ ...options, keys });
         return this.#reader.hold(holder, { version: await this.#withRepair(options, fresh), keys });
@@ -265,6 +270,7 @@ export class CommandWriter {
     const isRead = command.kind === "transaction" && command.mutations.length === 0;
     const rules = isRead ? undefined : this.#rulesOf(options);
     const context = { request, writer, roles, valueSizeBytesMax, rules };
+    let { budgetBytes } = options;
     return {
       encode: (out) => encodeCommand(out, command, context),
       touched,
@@ -274,7 +280,10 @@ export class CommandWriter {
           replica,
           clock,
           noted: touched,
+          budgetBytes,
         }),
+      // Exceeding the budget promises that nothing was written.
+      onDoubt: budgetBytes === undefined ? undefined : () => budgetBytes = undefined,
       reach: past === undefined ? undefined : () => {
         const freshness = { kind: "linearizable", sessionVersion: past.version } as const;
         return gate.version({ deadlineMs, freshness }, past.key);

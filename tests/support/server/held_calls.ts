@@ -20,6 +20,12 @@ export function heldUp(
   const calls = { count: 0, open };
   const real = h.database[method];
   Reflect.set(h.database, method, async (...args: unknown[]) => {
+    // Such a call has read nothing yet.
+    const refusing = method === "run"
+      ? Reflect.apply(h.database.overBudget, h.database, args)
+      : undefined;
+    const refusal = refusing && await refusing;
+    if (refusal !== undefined) return refusal;
     calls.count++;
     await promise;
     return await Reflect.apply(real, h.database, args);

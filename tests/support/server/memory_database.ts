@@ -191,7 +191,16 @@ export class MemoryDatabase implements Database {
   }
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {
-    return this.#attempt(options, () => this.#remember(command, options));
+    const run = () => this.#attempt(options, () => this.#remember(command, options));
+    return this.overBudget(command, options)?.then((refusal) => refusal ?? run()) ?? run();
+  }
+
+  /** Returns the result of a writing transaction whose values exceed its budget. */
+  overBudget(command: Command, { budgetBytes }: WriteOptions) {
+    if (budgetBytes === undefined || command.kind !== "transaction") return undefined;
+    if (command.mutations.length === 0) return undefined;
+    const refusal = { outcome: "invalid", key: "", reason: "over the budget" } as const;
+    return this.measure(command.reads).then((size) => size > budgetBytes ? refusal : undefined);
   }
 
   readonly hasLegacyBatches: boolean = false;

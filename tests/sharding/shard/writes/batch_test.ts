@@ -463,3 +463,21 @@ Deno.test("runBatch() keeps the released code for gets beyond 64 MiB", async () 
   const last = (await runBatch(manyGets, options, recorder(undefined, 1_048_576).target))[69];
   equal(last.kind === "failed" && (last.error as ShardError).code, "request_too_large");
 });
+
+for (const budgetBytes of [undefined, 7_000, 500]) {
+  Deno.test(`runBatch() takes cached values without a get, with a budget of ${budgetBytes}`, async () => {
+    const made = recorder(undefined, 100);
+    const value = {
+      bytes: new Uint8Array(100),
+      contentType: "a/b",
+      version: 7,
+      expiresAt: undefined,
+    };
+    const getCached = (key: string) => key === "k69" ? undefined : { value, version: 7 };
+    const target = { ...made.target, getCached };
+    const results = await runBatch(manyGets, { ...options, budgetBytes }, target);
+    const versions = results.map((one) => one.kind === "read" && one.result.version);
+    deepEqual(versions, budgetBytes === 500 ? [] : [...Array(69).fill(7), 1]);
+    deepEqual([made.got, made.heldCount], [budgetBytes === 500 ? [] : ["k69"], 0]);
+  });
+}
