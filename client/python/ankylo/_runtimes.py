@@ -21,6 +21,7 @@ from ._transport.asyncio_stream import AsyncioStream
 from ._transport.event_loops import call_in, forget_closed_loops, loop_resources, running_loop
 from ._transport.pool import Pool
 from ._transport.socket_stream import SocketStream
+from ._transport.trust import Trust
 
 T = TypeVar("T")
 
@@ -31,9 +32,11 @@ after_fork(lambda: _owner.set(None))
 
 
 class _BaseRuntime(Runtime):
-    def __init__(self, context: ssl.SSLContext | None, transport: Any) -> None:
+    def __init__(
+        self, context: ssl.SSLContext | None, transport: Any, tls_ca: object = None
+    ) -> None:
         self.closed = Event()
-        self._context = context
+        self._trust = Trust.of(context, tls_ca)
         self._pools = per_process(dict[asyncio.AbstractEventLoop | None, Pool])
         self._closing_loop: asyncio.AbstractEventLoop | None = None
         self._custom: Callable[[HttpRequest], Awaitable[Response]] | None = None
@@ -52,7 +55,7 @@ class _BaseRuntime(Runtime):
         if not (pool := pools.get(loop)):
             forget_closed_loops(pools)
             connect = AsyncioStream.connect if loop else SocketStream.connect
-            pool = pools.setdefault(loop, Pool(connect, self._context, self.closed))
+            pool = pools.setdefault(loop, Pool(connect, self._trust, self.closed))
         return pool.send(request)
 
     def caller_state(self) -> object:

@@ -32,6 +32,10 @@ _RETRY_WINDOW_SECONDS = 300
 _RETRY_SECONDS_MIN = 0.1
 # The node gives up before the client does, so that it can report that nothing was applied.
 _SERVER_SHARE = 0.8
+_CERTIFICATE_REMEDY = (
+    "To trust the cluster's CA, set tls_ca or ANKYLO_TLS_CA to its ca.pem, or load that into your "
+    "ssl_context or transport. The certificate must also be current, and name the URL's host"
+)
 _SESSION_LOST = {
     "status": 410,
     "code": "version_abandoned",
@@ -65,7 +69,7 @@ class Request:
     expects: str | None
     body: Json | bytes = b""
     is_write: bool = False
-    # Whether a standby may respond.
+    # Whether any replica may respond, also that of a standby.
     is_stale: bool = False
     # Sending the same request again reveals the outcome of a write.
     idempotency_key: str = ""
@@ -134,6 +138,10 @@ class Call:
         self._late: LateResponses | None = None
         # The lane in which it holds a slot.
         self._slots: Semaphore | None = None
+        # From a refused certificate until a node responds: that failure, and the URLs tried since.
+        self._distrust: tuple[AnkyloError, set[str]] | None = None
+        # Whether an attempt may have arrived.
+        self._is_sent = False
 
     async def run(self) -> Any:
         is_background = self._limits.lane in ("none", "renewals") or self._limits.is_cleanup
@@ -162,20 +170,23 @@ class Call:
             raise timed_out("The timeout ended before the request was sent")
         cost_by_kind: dict[str, float] = defaultdict(float)
         while True:
-            url, sent = connection.url, Instant()
+            url, sent = self._next_url(), Instant()
             try:
                 return await self._attempt(url)
             except NetworkError as cause:
+                self._is_sent |= not cause.is_unsent
                 is_in_doubt = self._write and not cause.is_unsent
                 create = UnknownOutcomeError if is_in_doubt else UnavailableError
                 error: AnkyloError = create(f"Cannot reach {url}: {cause.message}")
                 error.__cause__ = cause.__cause__
                 classified(error, cause.kind, connection.urls)
+                if cause.is_untrusted and not self._distrust:
+                    self._distrust = error, set()
             except AnkyloError as refusal:
                 error = classified(refusal, kind_of(refusal), connection.urls)
             except BaseException:
                 # A program that cancels slow calls would otherwise never leave a frozen node.
-                connection.leave(url)
+                self._leave(url)
                 raise
             if self._write and self._write.failed(error):
                 if self._seconds_left() > 0:
@@ -191,13 +202,44 @@ class Call:
             # Only contention predicts the next attempt. Otherwise another node may respond at once.
             needed = _RETRY_SECONDS_MIN + (min(1, 2 * took) if kind_of(error) == "contended" else 0)
             is_abandoned = self._limits.gives_up(error)
-            if not is_abandoned:
+            if self._distrust:
+                refused, tried = self._distrust
+                tried.add(url)
+                is_last = is_abandoned or self._seconds_left() < needed
+                if is_last or len(tried) == len(connection.urls):
+                    raise self._certificate_error(refused)
+            elif not is_abandoned:
                 await connection.runtime.wait(min(self._pause_after(error), self._seconds_left()))
             cost_by_kind[kind_of(error)] += sent.elapsed()
             if is_abandoned or self._seconds_left() < needed:
                 # The last failure may be untypical, such as the one dead node of a slow cluster.
                 costliest = max(cost_by_kind, key=lambda kind: cost_by_kind[kind])
                 raise classified(self._doubt or error, costliest)
+
+    def _next_url(self) -> str:
+        connection = self._connection
+        url = connection.url
+        if self._distrust:
+            return next(one for one in (url, *connection.urls) if one not in self._distrust[1])
+        if self._request.is_stale and not self._request.is_attempted:
+            return connection.nearest().beside(url, self._identity())
+        return url
+
+    def _leave(self, url: str) -> None:
+        self._connection.leave(url)
+        if self._request.is_stale:
+            self._connection.nearest().avoid(url)
+
+    def _certificate_error(self, refused: AnkyloError) -> AnkyloError:
+        """Retrying would not help. Workers and renewals still outlast it, as any outage."""
+        create, outcome = (
+            (UnknownOutcomeError, "An earlier attempt may have been applied")
+            if self._doubt
+            else (UnavailableError, "Nothing was applied" if self._is_sent else "Nothing was sent")
+        )
+        error = create(f"{refused}. {outcome}. {_CERTIFICATE_REMEDY}")
+        error.__cause__ = refused.__cause__
+        return classified(error, "unreachable", self._connection.urls)
 
     def _seconds_left(self) -> float:
         in_doubt_for = self._applied_since.elapsed() if self._applied_since else 0
@@ -208,7 +250,7 @@ class Call:
         """Prepare the next attempt, or raise the call's error if there is to be none."""
         remedy = traits_of(error).remedy
         if remedy == "retry" or kind_of(error) == "blocked":
-            self._connection.leave(url)
+            self._leave(url)
         if remedy != "retry":
             # A check of the token or a quota, or a proxy, refuses without seeing earlier attempts.
             raise self._doubt if self._doubt and remedy != "none" else error
@@ -254,7 +296,7 @@ class Call:
             timeout = node_timeout
         else:
             response = await exchange(connection.runtime, self._build(url, timeout))
-        is_kept_open = False
+        is_kept_open, self._distrust, self._is_sent = False, None, True
         try:
             self._read_headers(url, response)
             is_stream = "text/event-stream" in response.headers.get("content-type", "")
@@ -271,6 +313,12 @@ class Call:
         if not isinstance(self._request.body, bytes):
             self._request.body = json_bytes(self._request.body)
         return self._request.body
+
+    def _identity(self) -> dict[str, str]:
+        headers = {"user-agent": _USER_AGENT}
+        if self._token:
+            headers["authorization"] = f"Bearer {self._token}"
+        return headers
 
     def _build(self, url: str, timeout: float) -> HttpRequest:
         request, content = self._request, self._content()
@@ -292,7 +340,14 @@ class Call:
             headers["prefer"] = ", ".join(preferences)
         connect = min(timeout, self._attempt_seconds)
         return HttpRequest(
-            request.method, url, request.path, headers, self._content, timeout, connect
+            request.method,
+            url,
+            request.path,
+            headers,
+            self._content,
+            timeout,
+            connect,
+            self._limits.deadline,
         )
 
     def _read_headers(self, url: str, response: Response) -> None:
@@ -308,7 +363,7 @@ class Call:
             )
             raise classified(UnavailableError(message, {"role": role}), "notPrimary")
         if role == "former-primary":
-            connection.leave(url)
+            self._leave(url)
         if self._write:
             self._write.received(headers)
         connection.saw(headers.get("ankylo-session", ""))

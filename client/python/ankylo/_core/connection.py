@@ -10,6 +10,7 @@ from typing import Literal, Protocol
 from .clock import Duration, now, seconds
 from .errors import AnkyloError, DeniedError, InvalidError, on_ignored
 from .failures import classified
+from .nearest_node import NearestNode
 from .processes import per_process
 from .retry_scope import KnownScope
 from .runtime import Event, Runtime, Semaphore
@@ -42,6 +43,8 @@ class Connection:
         self.runtime = runtime
         self.urls = _parse_urls(urls)
         self.url = self.urls[0]
+        self.nearest = per_process(functools.partial(NearestNode, runtime, self.urls))
+        self.nearest()
         self.timeout = seconds(timeout, 0.001)
         self.primary_only = len(self.urls) > 1
         self.session = NO_SESSION
@@ -109,6 +112,7 @@ class Connection:
             for done in self._cleanups().copy():
                 await self.runtime.wait(deadline - now(), done)
         finally:
+            self.nearest().cancel()
             self.runtime.close()
         # An event loop closes the sockets in its next turn.
         await self.runtime.wait(0)

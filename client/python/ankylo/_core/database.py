@@ -15,7 +15,7 @@ from .delivery import Job
 from .errors import InvalidError
 from .history import Revision, history_of
 from .indexes import Index, create_index, drop_index, list_indexes
-from .key_calls import BATCH_PATH, KeyCalls
+from .key_calls import KeyCalls
 from .lease import Lease
 from .lock import Lock
 from .queues import JobState, JobStatus, QueueStats, stats_of, status_of
@@ -76,7 +76,7 @@ class Database:
     ) -> Entry | None:
         """Return a value with its version and expiry, now or `at` an earlier version or time."""
         if at is None:
-            found = await self._key_calls.run(_get(key), _read_path(max_staleness))
+            found = await self._key_calls.run(_get(key), _staleness(max_staleness))
             return self._connection.codec.entry(found) if found["status"] == 200 else None
         if max_staleness is not None or not text(key):
             raise InvalidError("Cannot combine at with max_staleness or an empty key")
@@ -90,7 +90,7 @@ class Database:
         if isinstance(keys, str | bytes) or not isinstance(keys, Iterable):
             raise InvalidError("Invalid keys: expected a list of strings")
         names, decoded = [text(key) for key in keys], self._connection.codec.decoded
-        found = await self._key_calls.get_many(names, _read_path(max_staleness))
+        found = await self._key_calls.get_many(names, _staleness(max_staleness))
         return [
             decoded(key, value_of(found[key])) if found[key]["status"] == 200 else default
             for key in names
@@ -423,7 +423,5 @@ def _get(key: str) -> Json:
     return {"op": "get", "key": text(key)}
 
 
-def _read_path(max_staleness: Duration | None) -> str:
-    if max_staleness is None:
-        return BATCH_PATH
-    return path_of("batch", consistency="bounded", max_staleness=duration_text(max_staleness))
+def _staleness(max_staleness: Duration | None) -> str | None:
+    return None if max_staleness is None else duration_text(max_staleness)

@@ -12,10 +12,9 @@ from .clock import now
 from .connection import Connection
 from .errors import AnkyloError
 from .failures import kind_of, traits_of
-from .wire import Json, batch_content, json_bytes
+from .wire import Json, batch_content, json_bytes, path_of
 from .write_batch import Member, WriteBatch
 
-BATCH_PATH = "/v1/batch"
 _MEMBER_COUNT_MAX = 64
 _BATCH_BYTES_MAX = 65536
 # A call may end this much earlier, or a tenth of its timeout, to share the deadline of a batch.
@@ -25,7 +24,7 @@ _BULK_KEY_COUNT_MAX = 1000
 
 @dataclass
 class _Batch:
-    path: str
+    max_staleness: str | None
     is_write: bool
     token: str | None = field(repr=False)
     deadline: float
@@ -40,26 +39,26 @@ class KeyCalls:
         # The batches that calls can still join.
         self._open: dict[object, _Batch] = {}
 
-    async def run(self, operation: Json, path: str = BATCH_PATH) -> Json:
-        """Return the result of an operation without conditions. Another path allows stale reads."""
+    async def run(self, operation: Json, max_staleness: str | None = None) -> Json:
+        """Return the result of an operation without conditions."""
         connection, encoded = self._connection, json_bytes(operation)
         connection.runtime.require_open()
         deadline, is_write = connection.deadline(), operation["op"] != "get"
         token = await connection.token(deadline)
         if connection.runtime.is_async:
-            shared = await self._share(encoded, _Batch(path, is_write, token, deadline))
+            shared = await self._share(encoded, _Batch(max_staleness, is_write, token, deadline))
             if shared is not None:
                 return shared
         if operation["op"] == "set":
             body = b'{"mutations":[%b]}' % encoded
             request = Request("POST", "/v1/txn", "versionstamp", body, is_write=True)
         else:
-            request = _batch_request(path, batch_content([encoded]), is_write=is_write)
+            request = _batch_request(max_staleness, batch_content([encoded]), is_write=is_write)
         response = await Call(connection, request, Limits(deadline), token).run()
         result: Json = response if operation["op"] == "set" else response["results"][0]
         return result
 
-    async def get_many(self, keys: list[str], path: str) -> dict[str, Json]:
+    async def get_many(self, keys: list[str], max_staleness: str | None) -> dict[str, Json]:
         """Return the result for each key. A response that is full leaves the rest for the next."""
         found: dict[str, Json] = {}
         asked: list[str] = []
@@ -75,7 +74,7 @@ class KeyCalls:
             asked = keys[start : start + _BULK_KEY_COUNT_MAX]
             while asked := [key for key in asked if key not in found]:
                 body = json_bytes({"operations": [{"op": "get", "key": key} for key in asked]})
-                request = _batch_request(path, body)
+                request = _batch_request(max_staleness, body)
                 request.settle = settle
                 await send(self._connection, request, limits)
         return found
@@ -83,7 +82,13 @@ class KeyCalls:
     async def _share(self, operation: bytes, own: _Batch) -> Json | None:
         """Join the open batch of the same kind, or else open `own` for one turn."""
         loop = asyncio.get_running_loop()
-        kind = (loop, own.path, own.is_write, own.token, self._connection.runtime.caller_state())
+        kind = (
+            loop,
+            own.max_staleness,
+            own.is_write,
+            own.token,
+            self._connection.runtime.caller_state(),
+        )
         member, batch = Member(operation, loop.create_future()), self._open.get(kind)
         if not (
             batch
@@ -156,7 +161,9 @@ class KeyCalls:
             is_split = (is_partial or is_unusable) and now() < batch.deadline
             return is_split
 
-        request = _batch_request(batch.path, batch_content(one.operation for one in batch.members))
+        request = _batch_request(
+            batch.max_staleness, batch_content(one.operation for one in batch.members)
+        )
         request.settle = settle
         limits = Limits(batch.deadline, gives_up=splits)
         try:
@@ -168,8 +175,11 @@ class KeyCalls:
                 member.resolve(None)
 
 
-def _batch_request(path: str, body: bytes, *, is_write: bool = False) -> Request:
-    return Request("POST", path, "results", body, is_write, is_stale=path != BATCH_PATH)
+def _batch_request(max_staleness: str | None, body: bytes, *, is_write: bool = False) -> Request:
+    if max_staleness is None:
+        return Request("POST", "/v1/batch", "results", body, is_write)
+    path = path_of("batch", consistency="bounded", max_staleness=max_staleness)
+    return Request("POST", path, "results", body, is_stale=True)
 
 
 def _is_served(result: Json) -> bool:

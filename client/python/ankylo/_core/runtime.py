@@ -1,5 +1,7 @@
 """The core's interface to the network and the scheduler, and the primitives built on it."""
 
+import math
+import ssl
 import threading
 from collections import OrderedDict
 from collections.abc import (
@@ -15,6 +17,7 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
+from .clock import now
 from .failures import timed_out
 
 
@@ -60,6 +63,18 @@ class NetworkError(Exception):
     message: str
     kind: str = "unreachable"
     is_unsent: bool = False
+    # Whether the node's certificate was refused, in which case nothing was sent.
+    is_untrusted: bool = False
+
+
+def is_certificate_error(error: BaseException | None) -> bool:
+    """Return whether an error is a failed verification, or a library's wrapper of one."""
+    for _ in range(4):
+        if error is None or isinstance(error, ssl.SSLCertVerificationError):
+            return error is not None
+        # httpcore hides the cause, but passes it as the argument.
+        error = error.__cause__ or next((a for a in error.args if isinstance(a, Exception)), None)
+    return False
 
 
 @dataclass(slots=True)
@@ -74,9 +89,15 @@ class HttpRequest:
     # Is called just before sending, since a write in a batch can be cancelled until then.
     content: Callable[[], bytes]
     timeout: float
+    # The time for all steps of opening a connection together.
     connect_timeout: float
+    # The end of the call. The time that opening takes does not postpone it.
+    deadline: float = math.inf
     # Ends the wait for the headers in a thread, which cannot be cancelled.
     abandoned: Event | None = None
+
+    def within_deadline(self, timeout: float) -> float:
+        return max(0.001, min(timeout, self.deadline - now()))
 
 
 class Response(Protocol):

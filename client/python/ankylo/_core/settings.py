@@ -30,6 +30,7 @@ class BaseClient(Generic[Transport]):
         timeout: Duration = 10,
         session: str | None = None,
         primary_only: bool | None = None,
+        tls_ca: str | os.PathLike[str] | None = None,
         ssl_context: ssl.SSLContext | None = None,
         transport: Transport | None = None,
         encode: Callable[[Any], Any] | None = None,
@@ -45,7 +46,9 @@ class BaseClient(Generic[Transport]):
             timeout: The time for a call with all its retries.
             session: Another client's `session`, so that even stale reads include its writes.
             primary_only: Whether to skip clusters that are not the primary. On with several URLs.
-            ssl_context: For a private certificate authority, or a client certificate.
+            tls_ca: A certificate authority to trust besides the default ones, as a path or as PEM
+                text. By default `$ANKYLO_TLS_CA`.
+            ssl_context: Replaces all TLS settings, for example to send a client certificate.
             transport: Replaces the client's own connections, for example to use a proxy.
             encode: Converts each object that JSON cannot represent, as `ankylo.to_json` does.
             decode: Gets the key or queue and the value of everything that is read, and converts it.
@@ -58,7 +61,9 @@ class BaseClient(Generic[Transport]):
             raise InvalidError(
                 "Cannot combine ssl_context with transport: pass it to that as verify"
             )
-        runtime = self._runtime_type(ssl_context, transport)
+        if tls_ca is not None and (ssl_context or transport):
+            raise InvalidError("Cannot combine tls_ca with ssl_context or transport: load it there")
+        runtime = self._runtime_type(ssl_context, transport, tls_ca)
         self._connection = connection = Connection(runtime, urls, token, timeout)
         if not _allows_plaintext(plaintext_tokens) and token:
             _require_tls(connection.urls)
@@ -72,6 +77,7 @@ class BaseClient(Generic[Transport]):
             "plaintext_tokens": plaintext_tokens,
             "timeout": timeout,
             "primary_only": primary_only,
+            "tls_ca": tls_ca,
             "ssl_context": ssl_context,
             "transport": transport,
             "encode": encode,

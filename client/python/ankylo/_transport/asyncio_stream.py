@@ -7,12 +7,11 @@ import ssl
 from contextlib import suppress
 from typing import cast
 
+from .._core.clock import now
+from .addresses import in_order_of_attempts, numeric_addresses, stagger_seconds
 from .event_loops import call_in, loop_resources, running_loop
 from .http1 import Endpoint
 from .socket_stream import SLICE_BYTES, is_ready
-
-# The time after which a host's next address is tried as well (RFC 8305).
-_NEXT_ADDRESS_SECONDS = 0.25
 
 
 class AsyncioStream(asyncio.Protocol):
@@ -136,7 +135,7 @@ class AsyncioStream(asyncio.Protocol):
                 connected.shutdown(socket.SHUT_RDWR)
 
         try:
-            connected = await _connect_first(endpoint)
+            connected = await _connect_first(endpoint, now() + timeout)
         except Exception as error:
             self._is_ended, self._error = True, error
             return
@@ -158,18 +157,15 @@ class AsyncioStream(asyncio.Protocol):
             self._waiter.set_result(is_in_time)
 
 
-async def _connect_first(endpoint: Endpoint) -> socket.socket:
+async def _connect_first(endpoint: Endpoint, deadline: float) -> socket.socket:
     """Connect to whichever address responds first.
 
     uvloop lacks asyncio's option for this, which in older versions also leaks when cancelled.
     """
     loop, target = asyncio.get_running_loop(), (endpoint.host, endpoint.port)
-    try:
-        found = socket.getaddrinfo(*target, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-    except socket.gaierror:
-        found = [*await loop.getaddrinfo(*target, type=socket.SOCK_STREAM)]
-    # If one address family is broken, the other gets the second attempt.
-    found[1:] = sorted(found[1:], key=lambda one: one[0] == found[0][0])
+    found = in_order_of_attempts(
+        numeric_addresses(*target) or await loop.getaddrinfo(*target, type=socket.SOCK_STREAM)
+    )
     connected: list[socket.socket] = []
     errors = [OSError("no address is reachable")]
 
@@ -193,8 +189,9 @@ async def _connect_first(endpoint: Endpoint) -> socket.socket:
             if found:
                 family, _, _, _, address = found.pop(0)
                 pending.add(loop_resources().start(attempt(family, address)))
+            pause = stagger_seconds(len(found), deadline) if found else None
             _, pending = await asyncio.wait(
-                pending, timeout=_NEXT_ADDRESS_SECONDS, return_when=asyncio.FIRST_COMPLETED
+                pending, timeout=pause, return_when=asyncio.FIRST_COMPLETED
             )
         if not connected:
             raise errors[-1]

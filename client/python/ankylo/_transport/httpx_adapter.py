@@ -6,17 +6,23 @@ import socket
 import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
+from typing import Any
 
 import anyio
 import httpx
 
+from .._core.clock import now
 from .._core.errors import InvalidError
 from .._core.processes import after_fork, require_process
-from .._core.runtime import HttpRequest, NetworkError, Response
+from .._core.runtime import HttpRequest, NetworkError, Response, is_certificate_error
+from .addresses import resolve
 from .event_loops import call_in, loop_resources
 
 # The sockets of the responses that this process has received.
 _sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+# By host. httpx resolves the name for each connection, which should not take twice as long.
+_address_counts: dict[str, int] = {}
 
 
 def _close_inherited_sockets() -> None:
@@ -26,6 +32,42 @@ def _close_inherited_sockets() -> None:
 
 
 after_fork(_close_inherited_sockets)
+
+
+class _Opening:
+    """Makes the steps of opening a connection share one deadline. httpx gives each the whole time.
+
+    Its `trace` extension reports each step with its arguments, before it begins.
+    """
+
+    def __init__(self, request: HttpRequest, timeouts: dict[str, float]) -> None:
+        self._request = request
+        self._timeouts = timeouts
+        self._deadline = now() + request.within_deadline(request.connect_timeout)
+
+    def limit(self, event: str, arguments: dict[str, Any]) -> None:
+        if event.endswith((".connect_tcp.started", ".start_tls.started")):
+            arguments["timeout"] = max(0.001, self._deadline - now())
+        elif event.endswith(".send_request_headers.started"):
+            is_tunnel = arguments["request"].method == b"CONNECT"
+            left = self._deadline - now() if is_tunnel else self._request.timeout
+            self._timeouts["read"] = self._timeouts["write"] = self._request.within_deadline(left)
+
+    def limit_blocking(self, event: str, arguments: dict[str, Any]) -> None:
+        """The blocking httpx also gives the whole time to each address of a name."""
+        address_count = 1
+        if event.endswith(".connect_tcp.started"):
+            address_count = self._address_count(arguments["host"], arguments["port"])
+        self.limit(event, arguments)
+        if address_count > 1:
+            arguments["timeout"] /= address_count
+
+    def _address_count(self, host: str, port: int) -> int:
+        if host not in _address_counts:
+            # The transport may have a resolver of its own.
+            with suppress(socket.gaierror):
+                _address_counts[host] = len(resolve(host, port, self._deadline))
+        return _address_counts.get(host, 1)
 
 
 class BlockingResponse:
@@ -43,6 +85,8 @@ class BlockingResponse:
     @classmethod
     async def send(cls, transport: httpx.BaseTransport, request: HttpRequest) -> Response:
         converted = _converted(request)
+        opening = _Opening(request, converted.extensions["timeout"])
+        converted.extensions["trace"] = opening.limit_blocking
         with _network_errors(os.getpid()):
             return cls(converted, transport.handle_request(converted))
 
@@ -110,7 +154,8 @@ class AsyncioResponse:
             raise result
         return result
 
-    async def _trace(self, event: str, _details: object) -> None:
+    async def _trace(self, opening: _Opening, event: str, arguments: dict[str, Any]) -> None:
+        opening.limit(event, arguments)
         self._is_connecting = event.startswith(("connection.", "proxy.", "socks."))
         self._is_connecting &= not event.endswith(".failed")
         if self._is_closed:
@@ -121,7 +166,8 @@ class AsyncioResponse:
             return
         try:
             converted = _converted(request)
-            converted.extensions["trace"] = self._trace
+            opening = _Opening(request, converted.extensions["timeout"])
+            converted.extensions["trace"] = partial(self._trace, opening)
             with self._scope, _network_errors(os.getpid()):
                 await self._relay(converted, await transport.handle_async_request(converted))
                 self._results.put_nowait(b"")
@@ -161,8 +207,10 @@ def _network_errors(pid: int) -> Iterator[None]:
     try:
         yield
     except (httpx.RequestError, OSError) as error:
-        # A failure to connect does not prove that nothing was sent: the transport may retry.
-        kind = "timeout" if isinstance(error, httpx.TimeoutException) else "unreachable"
-        raise NetworkError(repr(error), kind) from error
+        if is_certificate_error(error):
+            raise NetworkError(repr(error), is_unsent=True, is_untrusted=True) from error
+        # Another failure to connect does not prove that nothing was sent: a transport may retry.
+        is_late = isinstance(error, httpx.TimeoutException | TimeoutError)
+        raise NetworkError(repr(error), "timeout" if is_late else "unreachable") from error
     finally:
         require_process(pid)

@@ -1,7 +1,5 @@
 """The default transport: persistent connections, each with one request at a time."""
 
-import functools
-import os
 import ssl
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable
@@ -9,8 +7,9 @@ from contextlib import suppress
 from typing import Protocol
 
 from .._core.clock import now
-from .._core.runtime import Event, HttpRequest, NetworkError, Response
+from .._core.runtime import Event, HttpRequest, NetworkError, Response, is_certificate_error
 from .http1 import Endpoint, ResponseParser, encode_request, endpoint_of
+from .trust import Trust
 
 # A firewall may forget an idle connection without telling either end.
 _IDLE_SECONDS_MAX = 5
@@ -42,9 +41,9 @@ class Pool:
     Threads share it without a mutex: whoever pops a connection owns it.
     """
 
-    def __init__(self, connect: Connect, context: ssl.SSLContext | None, closed: Event) -> None:
+    def __init__(self, connect: Connect, trust: Trust, closed: Event) -> None:
         self._connect = connect
-        self._context = context
+        self._trust = trust
         self._closed = closed
         # The connections of each URL with the time of their last use, oldest first.
         self._idle: dict[str, deque[tuple[Stream, float]]] = defaultdict(deque)
@@ -54,15 +53,16 @@ class Pool:
 
     async def send(self, request: HttpRequest) -> Response:
         endpoint = endpoint_of(request.url)
-        stream = self._borrow(request.url) or await self._open(endpoint, request.connect_timeout)
+        stream = self._borrow(request.url) or await self._open(endpoint, request)
+        timeout = request.within_deadline(request.timeout)
         response = _Response(self, request.url, stream)
         try:
             message = encode_request(endpoint, request)
             if request.abandoned:
                 with Event.listening([request.abandoned], response.interrupt):
-                    await response.begin(message, request.timeout)
+                    await response.begin(message, timeout)
             else:
-                await response.begin(message, request.timeout)
+                await response.begin(message, timeout)
         except BaseException:
             response.close()
             raise
@@ -92,15 +92,19 @@ class Pool:
             return None
         return stream
 
-    async def _open(self, endpoint: Endpoint, timeout: float) -> Stream:
+    async def _open(self, endpoint: Endpoint, request: HttpRequest) -> Stream:
         context = None
         if endpoint.is_secure:
-            context = self._context or _default_context(os.getpid(), ssl.SSLContext)
+            context = self._trust.context()
             context.set_alpn_protocols(["http/1.1"])
+        timeout = request.within_deadline(request.connect_timeout)
         try:
             return await self._connect(endpoint, context, timeout)
         except OSError as error:
-            raise _network_error(error, is_unsent=True) from error
+            failure = _network_error(error, is_unsent=True)
+            if failure.is_untrusted and self._trust.problem:
+                failure.message += f" ({self._trust.problem})"
+            raise failure from error
 
 
 class _Response:
@@ -164,16 +168,4 @@ class _Response:
 
 def _network_error(error: OSError, *, is_unsent: bool = False) -> NetworkError:
     kind = "timeout" if isinstance(error, TimeoutError) else "unreachable"
-    return NetworkError(repr(error), kind, is_unsent)
-
-
-@functools.lru_cache(1)
-def _default_context(_pid: int, _context_type: object) -> ssl.SSLContext:
-    """Trust the same authorities as httpx. A fork or gevent's patching needs a new context."""
-    if file := os.environ.get("SSL_CERT_FILE"):
-        return ssl.create_default_context(cafile=file)
-    if directory := os.environ.get("SSL_CERT_DIR"):
-        return ssl.create_default_context(capath=directory)
-    import certifi
-
-    return ssl.create_default_context(cafile=certifi.where())
+    return NetworkError(repr(error), kind, is_unsent, is_unsent and is_certificate_error(error))

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 from .._core.clock import now
 from .._core.processes import require_process
+from .addresses import connect_first, resolve
 from .http1 import Endpoint
 
 T = TypeVar("T")
@@ -31,16 +32,11 @@ class SocketStream:
     async def connect(
         cls, endpoint: Endpoint, context: ssl.SSLContext | None, timeout: float
     ) -> "SocketStream":
-        pid = os.getpid()
+        pid, deadline = os.getpid(), now() + timeout
+        stream = cls(connect_first(resolve(endpoint.host, endpoint.port, deadline), deadline), pid)
         try:
-            stream = cls(socket.create_connection((endpoint.host, endpoint.port), timeout), pid)
-        finally:
-            require_process(pid)
-        try:
-            stream._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if context:
-                stream._start_tls(context, endpoint.host, timeout)
-            stream._socket.setblocking(False)
+                stream._start_tls(context, endpoint.host, deadline)
         except BaseException:
             stream.close()
             raise
@@ -75,17 +71,18 @@ class SocketStream:
     def close(self) -> None:
         self._socket.close()
 
-    def _start_tls(self, context: ssl.SSLContext, host: str, timeout: float) -> None:
+    def _start_tls(self, context: ssl.SSLContext, host: str, deadline: float) -> None:
         if context.wrap_socket.__module__ in ("ssl", "gevent.ssl"):
-            self._socket.setblocking(False)
             self._socket = secure = context.wrap_socket(
                 self._socket, server_hostname=host, do_handshake_on_connect=False
             )
-            self._complete(now() + timeout, secure.do_handshake)
+            self._complete(deadline, secure.do_handshake)
             return
         # Another context, such as truststore's, may verify the certificate within this call.
         try:
+            self._socket.settimeout(max(0.001, deadline - now()))
             self._socket = context.wrap_socket(self._socket, server_hostname=host)
+            self._socket.setblocking(False)
         finally:
             require_process(self._pid)
 
