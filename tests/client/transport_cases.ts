@@ -5,6 +5,7 @@
  * @module
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { subscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -187,10 +188,15 @@ for (const transport of [defaultTransport(undefined), webTransport(undefined)]) 
   deepEqual([moved.status, await moved.text()], [307, "Moved"]);
 }
 
+// Tracers learn of requests from undici's diagnostics channels.
+let tracedCount = 0;
+subscribe("undici:request:create", () => tracedCount++);
+
 // The default is not `fetch`.
 reply = (response, { headers }) =>
   response.end(JSON.stringify({ results: [{ status: 200, value: headers["user-agent"] }] }));
 equal(await connect(url, { routing: false, timeout: "2m" }).get("key"), "ankylo");
+equal(tracedCount, 1);
 
 if (process.argv[3]) {
   reply = plain;
