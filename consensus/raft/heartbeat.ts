@@ -19,6 +19,7 @@ import { reviewTransfer, reviewWitness, transferTimeoutMs } from "./leader_trans
 import { quorumValue } from "./membership.ts";
 import { continueChange, isChanging } from "./membership_change.ts";
 import type { HeartbeatResponse, Message } from "./message.ts";
+import { rankByResponses } from "./narrow_rounds.ts";
 import type { Progress } from "./progress.ts";
 import type { LeaderState, RaftState } from "./raft_state.ts";
 import { confirmReads } from "./read_index.ts";
@@ -89,6 +90,7 @@ export function handleHeartbeatResponse(core: RaftState, response: HeartbeatResp
     progress.roundSentAtMs = leader.roundTimes.at(round - core.round - 1) ?? progress.roundSentAtMs;
     core.timing.observeDelay(core.nowMs - progress.roundSentAtMs, core.nowMs);
     resume(core, progress);
+    rankByResponses(core, leader);
     confirmReads(core);
     fallAsleep(core, leader);
   }

@@ -54,6 +54,8 @@ export class Progress {
   isLoading = false;
   /** Faster followers form a quorum without it (`deferral.ts`). */
   isSpare = false;
+  /** It was in the first quorum to respond to a recent round (`narrow_rounds.ts`). */
+  isFastest = false;
   /** Time of the last append or heartbeat to it. */
   sentAtMs = -Infinity;
   /** The last commit index that it was told. */

@@ -332,6 +332,9 @@ export class LeaderState {
   quietSafeIndex = 0;
   /** Sending times of the last rounds, the newest last. */
   readonly roundTimes: number[] = [];
+  /** The start of the last round to all followers, and such a round that no quorum has answered yet. */
+  fullRoundAtMs = -Infinity;
+  racedRound: number | undefined;
   /** Messages that no commit waits for may be deferred (`deferral.ts`). */
   isDeferring = false;
   /** Entries up to here go to every follower at once, and the payload of those after it. */

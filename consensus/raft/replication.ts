@@ -21,6 +21,7 @@ import { bestDataVoter, reviewTransfer, reviewWitness, tellToCampaign } from "./
 import { dataVotersOf, isJoint, quorumValue } from "./membership.ts";
 import { continueChange } from "./membership_change.ts";
 import type { AppendResponse } from "./message.ts";
+import { mayNarrowRound, noteFullRound } from "./narrow_rounds.ts";
 import type { Progress } from "./progress.ts";
 import { entrySizeBytes } from "./raft_log.ts";
 import type { LeaderState, RaftState } from "./raft_state.ts";
@@ -43,7 +44,7 @@ export function pump(core: RaftState): void {
   core.isPumpDue = false;
   const { leader } = core;
   if (leader === undefined) return;
-  if (leader.freshReads.length > 0) startRound(core, leader);
+  if (leader.freshReads.length > 0) startRound(core, leader, false, mayNarrowRound(core, leader));
   for (const progress of leader.followers) {
     if (!canDefer(core, leader, progress)) sendDue(core, progress);
     else coverageMark("append deferred", progress.nextIndex <= core.log.lastIndex);
@@ -60,17 +61,32 @@ export function sendLoaded(core: RaftState, load: EntryLoad, entries: readonly E
   sendDue(core, progress, entries);
 }
 
-/** Sends a round of heartbeats. Once a quorum has answered it, the leadership is confirmed (Raft §6.4). */
-export function startRound(core: RaftState, leader: LeaderState, isQuiet = false): void {
+/**
+ * Sends a round of heartbeats. Once a quorum has answered it, the leadership is confirmed (Raft §6.4).
+ *
+ * @param isNarrow Sends it only to the fastest followers.
+ */
+export function startRound(
+  core: RaftState,
+  leader: LeaderState,
+  isQuiet = false,
+  isNarrow = false,
+): void {
   const { nowMs } = core;
   const round = ++core.round;
   leader.roundTimes.push(nowMs);
   if (leader.roundTimes.length > 2 * roundTimeCountMin) {
     leader.roundTimes.splice(0, roundTimeCountMin);
   }
-  leader.heartbeatDueMs = nowMs + core.options.heartbeatMs;
-  reviewSafeIndex(core);
-  for (const progress of leader.followers) sendHeartbeat(core, progress, { round, isQuiet });
+  if (!isNarrow) {
+    leader.heartbeatDueMs = nowMs + core.options.heartbeatMs;
+    noteFullRound(core, leader);
+    reviewSafeIndex(core);
+  }
+  for (const progress of leader.followers) {
+    if (!isNarrow || progress.isFastest) sendHeartbeat(core, progress, { round, isQuiet });
+    else coverageMark("round for reads skips a follower");
+  }
   bindReads(core, round);
   confirmReads(core);
 }

@@ -254,3 +254,52 @@ Deno.test("a follower that is fenced endorses nobody", () => {
   cluster.node(2).fence(cluster.node(2).term + 10, cluster.nowMs);
   equal(cluster.node(2).endorsement, undefined);
 });
+
+/** Starts a read at node 1, and returns the followers that its round goes to. */
+function askedBy(cluster: RaftCluster, context: number): number[] {
+  cluster.node(1).readIndex(context, cluster.nowMs);
+  cluster.pump(1);
+  return cluster.messages.filter(({ kind }) => kind === "heartbeat").map(({ to }) => to);
+}
+
+/** Returns a cluster whose node 3 has just been the first to respond to a round. */
+function withFastestThird(): RaftCluster {
+  const cluster = three();
+  cluster.run(100);
+  cluster.pass(10);
+  deepEqual(askedBy(cluster, 1), [2, 3]);
+  cluster.deliver({ kind: "heartbeat", pair: "1>3" });
+  cluster.deliver({ kind: "heartbeatResponse" });
+  cluster.settle();
+  return cluster;
+}
+
+Deno.test("a read soon after a round asks only the fastest follower, and a later one all", () => {
+  const cluster = withFastestThird();
+  deepEqual(askedBy(cluster, 2), [3]);
+  deepEqual(cluster.member(1).reads.map(({ context }) => context), [1]);
+  cluster.settle();
+  deepEqual(cluster.member(1).reads.map(({ context }) => context), [1, 2]);
+  cluster.pass(10);
+  deepEqual(askedBy(cluster, 3), [2, 3]);
+});
+
+Deno.test("the next heartbeat confirms a read whose fastest follower has failed", () => {
+  const cluster = withFastestThird();
+  cluster.isolate(3);
+  askedBy(cluster, 2);
+  cluster.settle();
+  equal(cluster.member(1).reads.length, 1);
+  cluster.run(50);
+  deepEqual(cluster.member(1).reads.at(-1), { context: 2, index: 1 });
+  cluster.pass(1);
+  ok(askedBy(cluster, 3).includes(2));
+});
+
+Deno.test("a read asks all followers while an earlier round is overdue", () => {
+  const cluster = withFastestThird();
+  askedBy(cluster, 2);
+  cluster.drop({ kind: "heartbeat" });
+  cluster.pass(2);
+  deepEqual(askedBy(cluster, 3), [2, 3]);
+});
