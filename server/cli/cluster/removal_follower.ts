@@ -10,7 +10,7 @@ import type { CliIo } from "../cli_io.ts";
 import { CliError } from "../support/cli_error.ts";
 import { visible } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
-import type { ClusterStatus } from "../support/responses.ts";
+import type { ClusterStatus, Upgrade } from "../support/responses.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { shardsOf } from "./split_verb.ts";
 
@@ -69,8 +69,7 @@ export async function removeMember(
   for (let failureCount = 0;;) {
     try {
       const answer = await client.json<RemovalAnswer>("/v1/admin/cluster/remove", request);
-      // A router never learns when the shards have changed their voters.
-      if (answer.changing !== true || cluster.role === "router") return answer;
+      if (answer.changing !== true || !await canConfirm(client, cluster)) return answer;
       tell(`${name} is still in a Raft group, and must keep running`);
       failureCount = 0;
     } catch (error) {
@@ -93,6 +92,13 @@ export async function removeMember(
     }
     await new Promise((resolve) => setTimeout(resolve, lookMs));
   }
+}
+
+/** Before version 20, a router never learns when the shards have changed their voters. */
+async function canConfirm(client: ServerCalls, { role }: ClusterStatus): Promise<boolean> {
+  if (role !== "router") return true;
+  const { state, protocol } = await client.json<Upgrade>("/v1/admin/upgrade");
+  return state === "finalized" && protocol >= 20;
 }
 
 /** Counts the placed shards that have left the member, until it is disposed of. */

@@ -7,7 +7,12 @@
  */
 import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 import { activeSwitchover } from "../../../sharding/cluster/state/switchover_state.ts";
-import { type ClockView, PeerCallError, type RoleChange } from "../../../consensus/mod.ts";
+import {
+  type ClockView,
+  type NodeId,
+  PeerCallError,
+  type RoleChange,
+} from "../../../consensus/mod.ts";
 import { toCallError } from "../../../sharding/shard/model/failures.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { AccessCopy } from "../../../sharding/cluster/access_calls.ts";
@@ -46,6 +51,7 @@ import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts"
 import {
   type AdminGroup,
   type ClusterParts,
+  hasLeft,
   proposeMeta,
 } from "../../../sharding/cluster/parts.ts";
 import { goneFrom, PeerBook } from "../../../sharding/cluster/peer_book.ts";
@@ -67,6 +73,8 @@ import { StopGuard } from "./stop_guard.ts";
 /** The previous release responds with null to a command that it does not know. */
 const adminKind = jsonKind<AdminCommand, AdminOutcome | null>("admin");
 const proposeKind = jsonKind<MetaCommand, AdminOutcome>("propose");
+/** Asks whether some nodes have left all groups. From version 20. */
+const haveLeftKind = jsonKind<readonly NodeId[], boolean>("have_left");
 
 const backgroundMsMax = 15_000;
 const goneLookMs = 50;
@@ -265,6 +273,13 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
         parts,
         step: (command, options) => this.#removalStep(command, options),
         shards: (options) => this.shards(options),
+        haveLeftAtLeader: parts.mark.version < 20
+          ? undefined
+          : (question, options) =>
+            parts.calls.atLeader(
+              { kind: haveLeftKind, group: parts.metaGroup, question },
+              { ...options, effect: "read" },
+            ),
         isStopped: () => this.#isStopped,
         isRemoved: () => this.removal !== undefined,
       },
@@ -376,6 +391,11 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
       proposeKind,
       metaGroup,
       (command, { deadlineMs }) => this.#propose(command, deadlineMs),
+    );
+    calls.handle(
+      haveLeftKind,
+      metaGroup,
+      (ids) => Promise.resolve(ids.every((id) => hasLeft(parts, id))),
     );
     this.stopGuard.serve();
     serveRoom(parts);

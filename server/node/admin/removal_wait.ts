@@ -27,6 +27,8 @@ export interface RemovalContext {
   /** Takes the next step. */
   step(command: RemoveCommand, options: Deadline): Promise<AdminOutcome>;
   shards(options: Deadline): Promise<readonly ShardView[]>;
+  /** Asks the meta leader whether some nodes have left all groups. Absent before version 20. */
+  haveLeftAtLeader?(ids: readonly NodeId[], options: Deadline): Promise<boolean>;
   isStopped(): boolean;
   /** Tells whether this node knows that it was removed. */
   isRemoved(): boolean;
@@ -35,6 +37,7 @@ export interface RemovalContext {
 const stepMs = 250;
 const goneLookMs = 50;
 const diagnosisMsMax = 1_000;
+const askMsMax = 1_000;
 
 /** Removes a member. @returns The refusal `copying` if the time is over first. @throws {ShardError} */
 export async function followRemoval(
@@ -56,8 +59,9 @@ export async function followRemoval(
   if (!outcome.isDone && outcome.code === "unknown_member" && nodeId === undefined) {
     // The leader may not know that a group still counts it.
     const gone = leaving.findLast(({ name }) => name === command.name);
-    const isCounted = shardGroupsOf(parts).length > 0 && !ids.every((id) => hasLeft(parts, id));
-    if (gone !== undefined && isCounted) outcome = { isDone: true, nodeId: gone.nodeId };
+    if (gone !== undefined && await haveLeft(context, ids) === false) {
+      outcome = { isDone: true, nodeId: gone.nodeId };
+    }
   }
   for (let wasDrained = false; nodeId !== undefined && isCopying(outcome);) {
     await clock.sleep(stepMs);
@@ -80,13 +84,27 @@ export async function followRemoval(
     }
   }
   if (!outcome.isDone || outcome.nodeId === undefined) return outcome;
-  // Until the groups have changed, one may need the member's vote. A router cannot tell.
-  const removedIds = [outcome.nodeId, ...ids];
-  while (!removedIds.every((id) => hasLeft(parts, id)) && !context.isRemoved()) {
-    if (shardGroupsOf(parts).length === 0 || isOver()) return { ...outcome, isChanging: true };
+  // Until the groups have changed, one may need the member's vote.
+  for (;;) {
+    const isGone = await haveLeft(context, [outcome.nodeId, ...ids]);
+    if (isGone || context.isRemoved()) return outcome;
+    if (isGone === undefined || isOver()) return { ...outcome, isChanging: true };
     await clock.sleep(goneLookMs);
   }
-  return outcome;
+}
+
+/** Tells whether some nodes are known to have left all groups. A router has to ask; undefined if it cannot. */
+async function haveLeft(
+  { parts, haveLeftAtLeader }: RemovalContext,
+  ids: readonly NodeId[],
+): Promise<boolean | undefined> {
+  if (shardGroupsOf(parts).length > 0) return ids.every((id) => hasLeft(parts, id));
+  try {
+    return await haveLeftAtLeader?.(ids, { deadlineMs: parts.clock.monotonicMs() + askMsMax });
+  } catch (error) {
+    if (error instanceof ShardError || isCallFailure(error)) return false;
+    throw error;
+  }
 }
 
 /** Repeats the command. Returns `undefined` if the outcome says nothing about the removal. */

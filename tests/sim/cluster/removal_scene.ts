@@ -71,9 +71,9 @@ export class RemovalScene extends PlainCluster {
   }
 
   /** Starts a further node, without waiting for it. */
-  join(name: string, zone?: string): SimMember {
+  join(name: string, zone?: string, role: MemberRole = "data"): SimMember {
     const { world, address } = this.first;
-    const member = new SimMember(world, { name, zone, role: "data", join: () => address, rate: 1 });
+    const member = new SimMember(world, { name, zone, role, join: () => address, rate: 1 });
     this.members.push(member);
     member.start();
     return member;

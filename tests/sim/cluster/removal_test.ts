@@ -40,6 +40,27 @@ for (
 }
 
 Deno.test(
+  "a removal through a router returns once no shard has the member's vote",
+  long,
+  async () => {
+    for (const layout of [{}, placed]) {
+      for (const name of ["n1", "n3", "router"]) {
+        using scene = await RemovalScene.open("____", layout);
+        const at = scene.join("router", "", "router");
+        await scene.scheduler.run(8_000);
+        const nodeId = scene.member(name).node?.cluster.identity.nodeId;
+        ok(nodeId !== undefined);
+        deepEqual(await scene.order("remove", { name }, { at }), { done: true, nodeId });
+        ok(scene.shardVoters().every((voters) => voters.length >= 3 && !voters.includes(nodeId)));
+        scene.retire(name);
+        scene.retire("n2");
+        await expectProgress(scene, { fault: "further failure", withinMs: 10_000 });
+      }
+    }
+  },
+);
+
+Deno.test(
   "a removal says what it waits for, can be cancelled, and ends without its command",
   long,
   async () => {

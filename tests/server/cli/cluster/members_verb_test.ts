@@ -301,6 +301,23 @@ Deno.test("ankylo remove repeats its request until the member can be stopped, an
   });
 });
 
+Deno.test("ankylo remove waits through a router too, unless that cannot confirm the last step", async () => {
+  for (const protocol of [20, 19]) {
+    const answers = [{ moves: [] }, { changing: true }, {}];
+    const answer = ({ method, path }: { method: string; path: string }) => {
+      if (method === "POST") return Response.json({ done: true, nodeId: 4, ...answers.shift() });
+      if (path === "/v1/admin/upgrade") return Response.json({ state: "finalized", protocol });
+      return Response.json({ ...placedCluster, role: "router", count: 0, shards: [] });
+    };
+    await withStub(answer, async (run) => {
+      const { stdout, stderr } = await run(["remove", "n4", "-o", "json"]);
+      const isConfirmed = protocol === 20;
+      equal(stderr.includes("must keep running"), isConfirmed);
+      equal(JSON.parse(stdout).changing, isConfirmed ? undefined : true);
+    });
+  }
+});
+
 Deno.test("ankylo remove does not let a node of 0.6.0 drop the replicas of a live member", async () => {
   const answer = ({ method }: { method: string }) =>
     Response.json(method === "POST" ? { done: true, nodeId: 4 } : placedCluster);
