@@ -5,7 +5,7 @@
  */
 import { SeededRandom, seedFromHost } from "../../storage/env/mod.ts";
 import { InlineCompactionExecutor, WorkerCompactionExecutor } from "../../storage/mod.ts";
-import { openStore } from "../archive/open_store.ts";
+import { openStore, openStoreAsOf } from "../archive/open_store.ts";
 import { readArchiveSettings } from "../config/archive_settings.ts";
 import { bootstrapChecks, replacedIds } from "../config/bootstrap_settings.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
@@ -113,7 +113,10 @@ function nodeConfig(
     options: nodeOptions(config),
     layout: setup.layout,
     replicaCount: config.number("replicas"),
-    openArchive: (url) => Promise.resolve(openStore(url, storeAccess(config))),
+    openArchive: (url, atMicros) =>
+      atMicros === undefined
+        ? Promise.resolve(openStore(url, storeAccess(config)))
+        : openStoreAsOf(url, storeAccess(config), { atMicros, nowMs: Date.now() }),
     follow: followedArchive(config),
     replacedIds: replacedIds(config),
     hasRootToken: credentials.tokens.length > 0,

@@ -19,10 +19,12 @@ export interface OpenedArchive {
   readonly url?: string;
   /** The timeline, if the URL names one. */
   readonly past?: string;
+  /** Set if `store` shows an earlier time: the same with the later metadata, for revocations. */
+  readonly withLaterMetadata?: ObjectStore;
 }
 
-/** @throws {ArchiveError} */
-export type OpenArchive = (url: string) => Promise<OpenedArchive>;
+/** @param asOfMicros Opens a versioned bucket for reading, as it was at that time. @throws {ArchiveError} */
+export type OpenArchive = (url: string, asOfMicros?: number) => Promise<OpenedArchive>;
 
 /** Returns a store whose calls reject once `signal` is aborted. */
 export function abortableStore(store: ObjectStore, signal: AbortSignal): ObjectStore {

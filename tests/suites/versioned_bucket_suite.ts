@@ -105,6 +105,18 @@ export async function checkRecovery(
     doesNotMatch(stderr, /warning/);
     deepEqual(await state(), before);
 
+    {
+      using _owner = exportCredentials(owner.environment);
+      await withNode(async (run) => {
+        const environment = { ...owner.environment, ...asAdmin.environment };
+        const whole = ["restore", "--to", "latest", "--with-tokens", "--from", owner.url];
+        await passes(run([...whole, ...source], { environment }));
+        equal((await asking(run)("get", "k")).trim(), "2");
+        const tokens = await asking(run)("token", "list");
+        deepEqual(tokens.match(/kept|revoked|rotated/g), ["kept"]);
+      }, { accessToken, ...archiveKeyFile && { archiveKeyFile } });
+    }
+
     await withNode(async (run, { url }) => {
       const ask = asking(run);
       equal((await ask("get", "k")).trim(), "2");

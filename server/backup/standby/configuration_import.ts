@@ -103,11 +103,15 @@ export class ConfigurationImport {
   }
 
   #read(to: number, cache?: Map<string, Configuration>): Promise<ArchivedConfiguration> {
-    const { source: { past, pendingLog, until, withTokens }, archive, clock } = this.#context;
+    const { source: { past, pendingLog, until, withTokens }, archive, earlier, clock } =
+      this.#context;
     let withoutTokens: string | undefined;
     if (until !== undefined && withTokens !== true) withoutTokens = "--with-tokens was not given";
     else if (!this.#node.config.hasRootToken) withoutTokens = noRootToken;
-    const target = { store: withCallTimeout(archive, clock), folder: `${past}/`, pendingLog, to };
+    const store = withCallTimeout(earlier?.store ?? archive, clock);
+    const revocationStore = earlier?.revocationStore &&
+      withCallTimeout(earlier.revocationStore, clock);
+    const target = { store, revocationStore, folder: `${past}/`, pendingLog, to };
     return readConfiguration({ ...target, nowMicros: clock.wallMicros(), withoutTokens, cache });
   }
 

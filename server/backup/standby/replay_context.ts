@@ -23,6 +23,8 @@ export interface ReplayContext
   readonly calls: Pick<StandbyConfig["calls"], "retry">;
   /** The followed archive. */
   readonly archive: ObjectStore;
+  /** The views that a restore reads instead, if it reads the archive as of an earlier time. */
+  readonly earlier?: { readonly store: ObjectStore; readonly revocationStore?: ObjectStore };
   /** The archive as the replay reads it: a selected pending log replaces the end of the timeline. */
   readonly store: ObjectStore;
   readonly scratch: Scratch;

@@ -6,7 +6,12 @@
  */
 import type { Deadline } from "../../../storage/env/mod.ts";
 import { ArchiveError } from "../../../storage/mod.ts";
-import { type AdminOutcome, type FollowRequest, refused } from "../../../sharding/backup/mod.ts";
+import {
+  type AdminOutcome,
+  clusterVersion,
+  type FollowRequest,
+  refused,
+} from "../../../sharding/backup/mod.ts";
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
 import { noRootToken } from "./configuration_import.ts";
 import { catchUp } from "./shard_imports.ts";
@@ -20,20 +25,25 @@ export async function startReplay(
   options: Deadline,
 ): Promise<AdminOutcome> {
   const { open, disk, directory, shards } = node.config;
-  const { from, delayMs = 0, renewsTtl, withTokens } = request;
+  const { from, delayMs = 0, renewsTtl, withTokens, archiveAsOf } = request;
   if (open === undefined) return refused("unsupported", "This node cannot open archives");
+  if (archiveAsOf !== undefined && clusterVersion(node.config) < 20) {
+    const reason = "An earlier state of an archive can be read only after the upgrade is finalized";
+    return refused("upgrading", reason);
+  }
   const refusal = await requireEmpty(node, options);
   if (refusal !== undefined) return refusal;
   if (withTokens && node.config.hasRootToken !== true) {
     return refused("no_root_token", `API tokens cannot be restored: ${noRootToken}`);
   }
   try {
-    const archive = await open(from);
+    const archive = await open(from, archiveAsOf);
     const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
     const found = await findSource(archive, { ...request, freeBytes });
     if ("reason" in found) return refused(found.code, found.reason);
     const { notRestored, ...source } = found;
     let stored: FollowRequest = { from, delayMs, ...source, ...withTokens && { withTokens } };
+    if (archiveAsOf !== undefined) stored = { ...stored, archiveAsOf };
     if (renewsTtl && source.until !== undefined) {
       // The cluster will start above the archive's versions, which may be ahead of the clock.
       const newest = await newestVersion(archive.store);

@@ -15,7 +15,9 @@ import {
   replayTermsOf,
   unlessAborted,
 } from "../../../sharding/backup/mod.ts";
+import { abortableStore } from "../abortable_store.ts";
 import { ArchiveFollower } from "./archive_follower.ts";
+import type { ReplayContext } from "./replay_context.ts";
 import { hurryMs, ReplayPace, Sleeper } from "./replay_pace.ts";
 import { startReplay } from "./replay_start.ts";
 import { ReplayStatus, type WorkerReport } from "./replay_status.ts";
@@ -171,14 +173,16 @@ export class ReplayWorker {
     const [source, group] = [node.replay, firstGroup()];
     if (source === undefined || group === undefined) return;
     const archive = node.storeOf(source.from, signal);
-    const { past: timeline, pendingLog: name } = source;
+    const { past: timeline, pendingLog: name, archiveAsOf } = source;
+    const earlier = archiveAsOf === undefined ? undefined : await this.#openEarlier(source, signal);
     await new ArchiveFollower({
       ...node.config,
       node,
       source,
       signal,
       archive,
-      store: withPendingLog(archive, { timeline, name }),
+      earlier,
+      store: withPendingLog(earlier?.store ?? archive, { timeline, name }),
       scratch: openScratch({ disk, directory: `${directory}/${scratchFolder}` }),
       worker: group.term * attemptsPerTerm + this.#attemptCount++ % attemptsPerTerm,
       status: this.#status,
@@ -186,6 +190,20 @@ export class ReplayWorker {
       historyBytesMax,
     }).run();
     await this.#removeScratch();
+  }
+
+  /** Lists the versions in the bucket. What is found in an earlier state is not reported to the primary. */
+  async #openEarlier(
+    { from, archiveAsOf }: ReplayContext["source"],
+    signal: AbortSignal,
+  ): Promise<ReplayContext["earlier"]> {
+    const { open } = this.#node.config;
+    if (open === undefined) return undefined;
+    const { store, withLaterMetadata } = await unlessAborted(signal, () => open(from, archiveAsOf));
+    return {
+      store: abortableStore(store, signal),
+      revocationStore: withLaterMetadata && abortableStore(withLaterMetadata, signal),
+    };
   }
 
   async #removeScratch(): Promise<void> {

@@ -38,6 +38,8 @@ export interface ReplayRequest {
   /** The name of a pending log, or `none`; by default the one that continues the timeline. */
   readonly pendingLog?: string;
   readonly withTokens?: boolean;
+  /** The time as of which a restore reads a versioned bucket, in microseconds. */
+  readonly archiveAsOf?: number;
 }
 
 /** A timeline and, for a restore, the target version and the pending log that contains it. */

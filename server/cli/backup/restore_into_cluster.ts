@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { versionstampText } from "../../wire/times.ts";
+import { timeText, versionstampText } from "../../wire/times.ts";
 import type { CliIo } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
 import { printJson } from "../support/output.ts";
@@ -20,6 +20,8 @@ export interface ClusterRestore extends ServerVerbOptions {
   readonly renewTtl?: boolean;
   readonly withTokens?: boolean;
   readonly pendingLog?: string;
+  /** In microseconds since the Unix epoch. */
+  readonly archiveAsOf?: number;
 }
 
 /**
@@ -28,7 +30,7 @@ export interface ClusterRestore extends ServerVerbOptions {
  * @throws {CliError} if the cluster has keys, or the archive does not have the moment.
  */
 export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Promise<void> {
-  const { from, past, to, renewTtl, withTokens, pendingLog, output } = restore;
+  const { from, past, to, renewTtl, withTokens, pendingLog, archiveAsOf, output } = restore;
   const result = await runJob(io, clientOf(io, restore), {
     path: "/v1/admin/standby",
     name: "restore",
@@ -39,6 +41,7 @@ export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Pr
       renewTtl,
       withTokens,
       pendingLog,
+      archiveAsOf: archiveAsOf === undefined ? undefined : timeText(archiveAsOf),
     },
   });
   if (output === "json") return await printJson(io, result);

@@ -16,7 +16,7 @@ import { momentHelp } from "../support/moment_argument.ts";
 import { wholeNumber, withExamples } from "../support/verb_options.ts";
 import { settingBounds } from "../../config/settings.ts";
 import type { RestoreOptions } from "./restore_run.ts";
-import { excludes, requires } from "../support/argument_checks.ts";
+import { excludes } from "../support/argument_checks.ts";
 
 export function defineRestore(command: Command, io: CliIo): void {
   command
@@ -68,8 +68,6 @@ export function defineRestore(command: Command, io: CliIo): void {
   ]);
   excludes(command, "--all", ["--prefix", "--key", "--data-dir"]);
   excludes(command, "--diff", ["--dry-run"]);
-  // Otherwise the nodes would read the archive themselves.
-  requires(command, ["--archive-as-of"], ["--data-dir", "--prefix", "--key", "--all", "--dry-run"]);
   command.action(async (options: RestoreOptions) => {
     const { runRestore } = await import("./restore_run.ts");
     await runRestore(io, options);

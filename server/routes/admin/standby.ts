@@ -22,6 +22,7 @@ import {
   duration,
   type Field,
   givenMoment,
+  moment,
   nonEmptyText,
   readFields,
   required,
@@ -46,6 +47,7 @@ const restoreFields = {
   renewTtl: boolean,
   withTokens: boolean,
   pendingLog: nonEmptyText,
+  archiveAsOf: moment,
 };
 
 const promotionTarget: Field<NonNullable<PromotionOptions["to"]>> = {

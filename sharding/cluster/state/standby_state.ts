@@ -29,6 +29,8 @@ export interface FollowRequest {
   readonly pendingLog?: string;
   /** Set if a restore brings API tokens back. A standby always takes them. */
   readonly withTokens?: true;
+  /** The time as of which a restore reads a versioned bucket, in microseconds. From version 20. */
+  readonly archiveAsOf?: number;
 }
 
 /** A cluster that follows an archive, or has done so. Plain data, stored and sent as JSON. */
@@ -165,7 +167,7 @@ export function withStandby(
       return { standby: { ...request, isEnding: false }, event };
     }
     const isSame = standby.from === request.from && standby.until === request.until &&
-      standby.withTokens === request.withTokens &&
+      standby.withTokens === request.withTokens && standby.archiveAsOf === request.archiveAsOf &&
       (standby.renewMicros === undefined) === (request.renewMicros === undefined);
     if (isSame) return { standby };
     const reason = `The cluster already loads its data from ${standby.from}`;

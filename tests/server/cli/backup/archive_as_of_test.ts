@@ -49,18 +49,17 @@ Deno.test("--archive-as-of explains why it cannot read an archive", async () => 
   }
 });
 
-Deno.test("--archive-as-of is refused where a node would read the archive", async () => {
+Deno.test("--archive-as-of requires --from", async () => {
   const refusals = [];
   for (
     const line of [
       "backup list",
       "backup verify",
       "restore --to latest --key k",
-      "restore --to latest --from /nowhere",
     ]
   ) {
     const { exitCode, stderr } = await cli([...line.split(" "), "--archive-as-of", "1h"]);
     refusals.push(`${exitCode} ${/--archive-as-of requires (\S+)/.exec(stderr)?.[1]}`);
   }
-  deepEqual(refusals, ["2 --from", "2 --from", "2 --from", "2 --data-dir"]);
+  deepEqual(refusals, ["2 --from", "2 --from", "2 --from"]);
 });
