@@ -5,22 +5,15 @@
  * @module
  */
 import {
-  archivedDeclarations,
   type ArchiveObserver,
   checkStore,
   createLongTermBackup,
-  damagedCountMax,
-  deleteDamageNotice,
   EncryptedStore,
-  ignoreArchiveError,
   type ObjectDamage,
-  type ObjectStore,
   probeRestore,
-  readDamageNotices,
   readThreats,
   RecoveryTargets,
   type Scratch,
-  verifyArchive,
   versionOfWallTime,
   withObserver,
   withSelectedLogs,
@@ -39,6 +32,7 @@ import { timeText } from "../wire/times.ts";
 import { nextTime } from "../config/archive_settings.ts";
 import { settingBounds, settingDefault } from "../config/settings.ts";
 import { dropManually, expireManually, type ExpiryTools } from "./manual_expiry.ts";
+import { runVerification, type VerifyingCluster } from "./verification.ts";
 
 /** The kinds of work. */
 export const archiveTasks = ["verify", "expire", "keep", "check"] as const;
@@ -102,10 +96,7 @@ export interface TaskTools extends ExpiryTools {
   readonly damaged?: readonly ObjectDamage[];
   /** Receives the damage that the work meets. By default, the store's observer does. */
   readonly observer?: ArchiveObserver;
-  /** Receives the newest damage that makes a time unrestorable, if too many objects are damaged to track each. */
-  onVerified?(
-    damage: { readonly version: number; readonly reason: string } | undefined,
-  ): Promise<void>;
+  readonly cluster?: VerifyingCluster;
   onProgress?(progress: { readonly doneBytes: number; readonly totalBytes: number }): void;
 }
 
@@ -125,48 +116,8 @@ export async function runArchiveTask(
   const { name, past } = given;
   switch (task) {
     case "verify": {
-      const sealed = tools.store instanceof EncryptedStore ? tools.store : undefined;
-      // Only the cluster: the first key of anybody else may be one that it lacks.
-      if (tools.past !== undefined) await sealed?.reencryptMetadata();
-      sealed?.usedKeyIds.clear();
-      const request = {
-        store: await withSelectedLogs(store),
-        clock,
-        scratch: tools.scratch(),
-        timeline: past,
-        onProgress,
-        checkChanges: archivedDeclarations,
-      };
-      const { problems, gaps, lastGood, keyIds, ...found } = await verifyArchive(request);
-      const uncovered = problems.flatMap(({ name, version, reason, isCovered }) =>
-        version !== undefined && !isCovered && name.startsWith(`${tools.past}/`) &&
-          !name.includes("/kept/")
-          ? { version, reason }
-          : []
-      ).sort((left, right) => right.version - left.version);
-      const untracked = problems.length > damagedCountMax ? uncovered.at(0) : undefined;
-      if (past === undefined || past === tools.past) await tools.onVerified?.(untracked);
-      for (const { name, reason } of problems) store.observer?.onDamage({ name, reason });
-      if (gaps.some(({ isDiscarded }) => !isDiscarded) || lastGood === undefined) {
-        store.observer?.onChange();
-      }
-      if (tools.past === undefined) {
-        await withdrawNotices(store, { past, problems }).catch(ignoreArchiveError);
-      }
-      return {
-        ...found,
-        problems: problems.map(({ version, ...problem }) => ({
-          ...problem,
-          time: timeOrNull(version),
-        })),
-        gaps: gaps.map(({ from, to, isDiscarded }) => ({
-          from: timeText(from),
-          to: timeText(to),
-          ...isDiscarded && { isDiscarded },
-        })),
-        lastGood: timeOrNull(lastGood),
-        keyIds: [...new Set([...sealed?.usedKeyIds ?? [], ...keyIds])].sort(),
-      };
+      const encrypted = tools.store instanceof EncryptedStore ? tools.store : undefined;
+      return await runVerification({ ...tools, store, encrypted }, past);
     }
     case "expire": {
       const isDryRun = given.dry_run === true;
@@ -218,18 +169,6 @@ export async function runArchiveTask(
       });
       return { ...checked, remarks, threats };
     }
-  }
-}
-
-/** Deletes the notices about objects that a verification has found intact. Archivers check them again. */
-async function withdrawNotices(
-  store: ObjectStore,
-  { past, problems }: { readonly past?: string; readonly problems: readonly { name: string }[] },
-): Promise<void> {
-  for (const { name } of await readDamageNotices(store)) {
-    if (!name.startsWith(past ?? "") || problems.some((one) => one.name === name)) continue;
-    store.observer?.onChange();
-    await deleteDamageNotice(store, name);
   }
 }
 

@@ -178,7 +178,9 @@ function standbySource(parts: NodeParts): JobSource {
       yield ["standby_replay", { failure: state?.failure ?? standby.reason }];
     } else if (here !== undefined && here.end === undefined && standby?.node.leadsReplay) {
       yield ["standby_replay", state, here.from];
-      yield ["standby_registration", standby.registration, here.from];
+      const { registration, node: { findings: { failure } } } = standby;
+      const isReporting = registration.failure === undefined && failure !== undefined;
+      yield ["standby_registration", isReporting ? { failure } : registration, here.from];
     } else {
       state = undefined;
       return;

@@ -36,7 +36,7 @@ const layouts: readonly (readonly RegExp[])[] = [
   "revoked/[0-9a-f]{16}",
   `check/${version}`,
   `deleted/${version}[.]json`,
-  "damaged/[0-9a-f]{8}[.]json",
+  "standby/damaged/[0-9a-f]{8}[.]json",
 ].map((path) => path.split("/").map((part) => new RegExp(`^${part}$`)));
 
 /** Restore points with a name such as `v1.2`. `README.txt` has the same form, so the content decides. */

@@ -3,7 +3,7 @@
  *
  * A _damage notice_ names a corrupt or missing object. It stays until the object is repaired or deleted, so the
  * archiver of a later timeline finds it too. A _survey request_ makes the archiver of one timeline list the archive.
- * Both are only hints: the archiver reads the objects itself.
+ * Both are only hints: the archiver reads the objects itself. They lie under `standby/`, where every standby may write.
  *
  * @module
  */
@@ -13,11 +13,12 @@ import { getMetadata, putMetadata } from "./metadata_object.ts";
 import { ArchiveError, type ObjectDamage, type ObjectStore } from "./object_store.ts";
 import { parsePendingSegment } from "./pending_log.ts";
 import { parseSegmentName, type Segment, segmentName } from "./segment.ts";
-import { ifReadable, isUnreadable } from "./timeline.ts";
+import { ifReadable, isUnreadable, timelineOf } from "./timeline.ts";
 
 /** The number of damaged objects that are tracked one by one. */
 export const damagedCountMax = 64;
 
+const noticeFolder = "standby/damaged/";
 const ignoreRefusal = ignore(ArchiveError, "store_refused");
 
 /** Writes a notice. @throws {ArchiveError} */
@@ -36,7 +37,7 @@ export async function readDamageNotices(
   known: readonly ObjectDamage[] = [],
 ): Promise<ObjectDamage[]> {
   const notices: ObjectDamage[] = [];
-  for (const { name } of await store.list("damaged/").catch(ignoreRefusal) ?? []) {
+  for (const { name } of await store.list(noticeFolder).catch(ignoreRefusal) ?? []) {
     const notice = known.find((one) => noticeName(one.name) === name) ??
       await ifReadable(getMetadata<Partial<ObjectDamage>>(store, name)).catch(ignoreRefusal);
     if (typeof notice?.name !== "string" || noticeName(notice.name) !== name) continue;
@@ -48,6 +49,11 @@ export async function readDamageNotices(
 /** Returns the log segment or backup that an object belongs to; undefined for a metadata object. */
 export function segmentOfObject(name: string): Segment | undefined {
   return parseSegmentName(name)?.segment ?? parsePendingSegment(name);
+}
+
+/** Returns the timeline that an object, or a timeline's record, belongs to. */
+export function timelineOfObject(name: string): string {
+  return /^past\/(.+)\.json$/.exec(name)?.[1] ?? timelineOf(name);
 }
 
 /** Selects the objects to track: one of each segment before any second one, and newer ones, which expire last, first. */
@@ -85,9 +91,9 @@ export function deleteSurveyRequest(store: ObjectStore, timeline: string): Promi
 }
 
 function noticeName(name: string): string {
-  return `damaged/${crc32(name).toString(16).padStart(8, "0")}.json`;
+  return `${noticeFolder}${crc32(name).toString(16).padStart(8, "0")}.json`;
 }
 
 function requestName(timeline: string): string {
-  return `check/survey-${timeline}`;
+  return `standby/survey-${timeline}`;
 }

@@ -77,8 +77,12 @@ export interface ObjectDamage {
 /** Receives what the readers of a store find, even if they go on by another route. */
 export interface ArchiveObserver {
   onDamage(damage: ObjectDamage): void;
-  /** The archive may restore other times than its archiver believes: a listing has a gap, or backups were deleted. */
-  onChange(): void;
+  /**
+   * The archive may restore other times than its archiver believes: a listing has a gap, or backups were deleted.
+   *
+   * @param timeline Given if the recovery window of that timeline certainly has a gap.
+   */
+  onChange(timeline?: string): void;
 }
 
 /** Named objects. Failed calls reject with {@linkcode ArchiveError}. */

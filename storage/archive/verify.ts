@@ -41,6 +41,8 @@ export interface ArchiveProblem extends Damage {
   readonly version: number | undefined;
   /** True if another route leads to that version. */
   readonly isCovered: boolean;
+  /** Set if the store or the keys do not let this reader open it. It then counts as intact for the gaps. */
+  readonly isInaccessible?: true;
 }
 
 /** The result of {@linkcode verifyArchive}. */
@@ -70,6 +72,8 @@ const tableCountMax = 2;
 export async function verifyArchive(
   request: Omit<VerifyOptions, "onBytes" | "onKey"> & {
     readonly timeline?: string;
+    /** Reports an object that may not be read as a problem, instead of failing. */
+    readonly toleratesInaccessible?: boolean;
     onProgress?(done: { readonly doneBytes: number; readonly totalBytes: number }): void;
   },
 ): Promise<VerifyReport> {
@@ -86,9 +90,17 @@ export async function verifyArchive(
   const keyIds = new Set<string>();
   const onKey = (keyId: string): void => void keyIds.add(keyId);
   const damaged = new Map<Segment, readonly Damage[]>();
+  const inaccessible: ArchiveProblem[] = [];
+  const tolerate = (name: string, version?: number) => (error: unknown): readonly Damage[] => {
+    if (!request.toleratesInaccessible || !(error instanceof ArchiveError)) throw error;
+    if (error.code !== "key_missing" && error.code !== "store_refused") throw error;
+    const reason = error.message;
+    inaccessible.push({ name, reason, version, isCovered: false, isInaccessible: true });
+    return [];
+  };
   await inParallel(segments.values(), readCountMax, async (segment) => {
     const options = { ...request, segment, onBytes, onKey, allowsReadOnlyStore: true };
-    const problems = await verifySegment(options);
+    const problems = await verifySegment(options).catch(tolerate(segmentName(segment), segment.to));
     if (problems.length > 0) damaged.set(segment, problems);
   });
   const names = [...listing.names].filter((name) => name.startsWith(prefix));
@@ -112,7 +124,7 @@ export async function verifyArchive(
   const metadataDamage: Damage[] = [];
   if (timeline !== undefined) names.push(`past/${timeline}.json`);
   await inParallel(names.filter(isMetadataObject), readCountMax, async (name) => {
-    await recordDamage(name, metadataDamage, () => getMetadata(store, name));
+    await recordDamage(name, metadataDamage, () => getMetadata(store, name)).catch(tolerate(name));
   });
   const intact = [...segments.values()].filter((segment) => !damaged.has(segment));
   const { spans, gaps } = coverageOf(listing, intact);
@@ -126,6 +138,7 @@ export async function verifyArchive(
     problems: [
       ...problems,
       ...metadataDamage.map((one) => ({ ...one, version: undefined, isCovered: false })),
+      ...inaccessible,
     ],
     gaps,
     lastGood: Math.max(0, ...spans.values().map((own) => own.at(-1)?.to ?? 0)) || undefined,

@@ -37,6 +37,7 @@ import { isOperationalError, withArchiveErrors } from "../scratch_job.ts";
 import type { DrillReport, JobStatistics } from "./archive_admin.ts";
 import type { ArchiveContext } from "./archive_context.ts";
 import { type BackupOutcome, newJobId, takeBaseBackup } from "./base_backup.ts";
+import { staleListingMsMax } from "./coverage.ts";
 import { drill } from "./drill.ts";
 import { JobQueue, type ProgressListener } from "./job_queue.ts";
 import { RecoveryWindow, type Survey, type VerdictFacts } from "./recovery_window.ts";
@@ -157,6 +158,20 @@ export class ArchiveJobs {
     if (deletion !== undefined) this.#window.giveUp(deletion);
     this.#isSurveyStale = true;
     return this.#refreshSurvey();
+  }
+
+  /** Lists the archive until a stale listing can no longer explain a gap, and returns the losses. @throws {ArchiveError} */
+  async findLosses(news: ArchiveNews): Promise<readonly string[]> {
+    const { clock, signal } = this.#context;
+    const endMs = clock.monotonicMs() + staleListingMsMax + retryMs;
+    await this.resurvey(news);
+    const isInDoubt = (): boolean =>
+      this.#survey?.hasDoubtfulGap === true && this.#window.losses.length === 0;
+    while (isInDoubt() && clock.monotonicMs() < endMs) {
+      await pause(retryMs, { clock, signal });
+      await this.resurvey();
+    }
+    return this.#window.losses;
   }
 
   /** Starts the work that must not wait for the scheduler, which a long job occupies. Call it every few seconds. */

@@ -189,7 +189,11 @@ export class Archives {
     if (work === undefined) return [];
     // Until it has listed the archive, it reports what the previous archiver has committed.
     const threats = work.surveys.threats ?? work.claim.state.window?.threats ?? [];
-    return [threats, this.#redundancy.threatTo(target) ?? []].flat();
+    const { checkFailure } = work.claim.state;
+    const failedCheck = checkFailure
+      ? `the last check failed: ${checkFailure}; after the repair, run \`ankylo archive check\``
+      : [];
+    return [threats, failedCheck, this.#redundancy.threatTo(target) ?? []].flat();
   }
 
   /** Brings the verdict up to date. @throws {ArchiveError} */
@@ -199,11 +203,51 @@ export class Archives {
     if (work?.policy.isLoaded) await work.surveys.resurvey(news);
   }
 
-  /** Commits the damage that a verification has found beyond what is tracked by object. Never rejects for an outage. */
-  async recordVerification(target: string, damage: UncoveredDamage | undefined): Promise<void> {
+  /**
+   * Brings the verdict up to date after a verification, and returns what cannot be restored. Undefined unless this node
+   * is the archiver. @throws {ArchiveError} @throws {ShardError}
+   *
+   * @param found.untracked Unreadable data that is not tracked by object. It counts until the next verification.
+   */
+  async findLosses(
+    target: string,
+    { damaged, untracked }: Pick<ArchiveNews, "damaged"> & { readonly untracked?: UncoveredDamage },
+  ): Promise<readonly string[] | undefined> {
+    const work = this.#archiverOf(target)?.work;
+    if (!work?.policy.isLoaded) return undefined;
+    const { claim, surveys, shipping } = work;
+    if (untracked ?? claim.state.damage) await claim.commit({ damage: untracked ?? null });
+    const losses = await surveys.findLosses({ damaged, mayBeRepaired: true });
+    const { phase, isProtected } = shipping.statistics;
+    const { spans, threats } = windowVerdict({
+      ...surveys.windowFacts,
+      threats: losses,
+      lastDrill: undefined,
+      isCurrent: phase === "shipping",
+      isProtected,
+    });
+    return spans.length > 0 ? threats : [...threats, "nothing can be restored"];
+  }
+
+  /** Commits the result of `archive check`. A failure is a threat until a check passes. Never rejects for an outage. */
+  async recordCheck(target: string, failure: string | null): Promise<void> {
     const claim = this.#archiverOf(target)?.work?.claim;
-    if (claim === undefined || !(damage ?? claim.state.damage)) return;
-    await claim.commit({ damage: damage ?? null }).catch(ignore(ShardError));
+    if (claim === undefined || failure === (claim.state.checkFailure ?? null)) return;
+    await claim.commit({ checkFailure: failure }).catch(ignore(ShardError));
+    this.#onVerdict();
+  }
+
+  /** Returns the archives of this node from which the cluster is not known to be restorable, for lack of a backup. */
+  awaitingBackup(): readonly string[] {
+    if (!this.#config.ownsTimeline()) return [];
+    return this.targets().map(({ target }) => target).filter((target) => {
+      const work = this.#archiverOf(target)?.work;
+      if (work === undefined) return (archiveOf(this.states(), target)?.epoch ?? 0) === 0;
+      // Until it has listed the archive, it relies on what the previous archiver has committed.
+      const { window, past } = work.claim.state;
+      const committed = window?.past === past ? window.expected : [];
+      return (work.surveys.windowFacts.spans ?? committed).length === 0;
+    });
   }
 
   /** Records that an operator deletes backups which the policy keeps. @throws {ShardError} */

@@ -29,6 +29,7 @@ import {
   takeDeletionNotices,
   type TimelineInventory,
   timelineOf,
+  timelineOfObject,
   uncoveredParts,
   unionOf,
 } from "../../../storage/mod.ts";
@@ -49,6 +50,7 @@ import {
   findLostLog,
   windowBase,
   type WindowFacts,
+  windowLosses,
   windowStart,
   windowThreats,
 } from "./window_threats.ts";
@@ -64,6 +66,8 @@ export interface Survey {
   readonly lostLog: readonly Span[];
   /** False while the next survey may soon differ: an object is damaged or missing, or the result is uncommitted. */
   readonly isSettled: boolean;
+  /** True if the window has a gap that a stale listing may explain. */
+  readonly hasDoubtfulGap: boolean;
 }
 
 type Deletion = Omit<DeletionNotice, "reason">;
@@ -107,6 +111,11 @@ export class RecoveryWindow {
   /** The known threats; undefined until the archive has been listed. */
   get threats(): readonly string[] | undefined {
     return this.#survey && windowThreats(this.#facts);
+  }
+
+  /** Those of the threats that are corrupt, missing or unreadable objects. */
+  get losses(): readonly string[] {
+    return windowLosses(this.#facts);
   }
 
   /** The restorable versions, including the log that was uploaded since the last survey. */
@@ -173,6 +182,9 @@ export class RecoveryWindow {
       hasKeptBackups: inventory.some((one) => one !== timeline),
       lostLog,
       lastDrill: drilled,
+      hasDoubtfulGap: gaps.some((gap) =>
+        gap.to > windowStart(this.#facts) && !lostLog.includes(gap)
+      ),
       isSettled: gaps.every(({ to }) => to <= windowStart(this.#facts)) &&
         this.damaged.all.length === 0,
     };
@@ -269,9 +281,7 @@ export class RecoveryWindow {
         .map((part) => timelineOf(part.folder)),
       ...timelinesOf(state()),
     ]);
-    await this.damaged.update((name) =>
-      timelines.has(/^past\/(.+)\.json$/.exec(name)?.[1] ?? timelineOf(name))
-    );
+    await this.damaged.update((name) => timelines.has(timelineOfObject(name)));
     const damagedObjects = this.damaged.all;
     if (damagedObjects.length === 0) return inventory;
     return await readInventory(store, { ...options, damagedObjects });

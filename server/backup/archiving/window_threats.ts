@@ -34,11 +34,12 @@ const sampledIntervalCount = 8;
 
 /** Returns a sentence for each threat. */
 export function windowThreats(facts: WindowFacts): string[] {
-  return [
-    lifecycleThreat(facts),
-    damageThreat(facts) ?? unreadableThreat(facts),
-    lostLogThreat(facts),
-  ]
+  return [lifecycleThreat(facts), ...windowLosses(facts)].filter((threat) => threat !== undefined);
+}
+
+/** Returns the threats that are corrupt, missing or unreadable objects. */
+export function windowLosses(facts: WindowFacts): string[] {
+  return [damageThreat(facts) ?? unreadableThreat(facts), lostLogThreat(facts)]
     .filter((threat) => threat !== undefined);
 }
 
@@ -137,6 +138,7 @@ function unreadableThreat(facts: WindowFacts): string | undefined {
   const { version = -1, reason: damage } = facts.damage ?? {};
   const isDamaged = version >= Math.max(base, restorableSpans.at(0)?.from ?? 0);
   const reason = inaccessible.findLast(({ segment }) => segment.to >= base)?.reason ??
-    (lost && `backup ${lost.name}: ${lost.flaw}`) ?? (isDamaged ? damage : undefined);
+    (lost && `backup ${lost.name}: ${lost.flaw}`) ??
+    (isDamaged ? `${damage}; after the repair, run \`ankylo backup verify\`` : undefined);
   return reason && `a part of the recovery window is unreadable: ${reason}`;
 }

@@ -145,6 +145,11 @@ export class ArchivePoller {
     const { segments } = this.listing;
     const standby = node.replay;
     if (standby === undefined) return undefined;
+    // The replay goes around a gap if a backup lets it, but the primary's recovery window still has that gap.
+    const log = segments.filter(({ job }) => job === undefined);
+    if (log.length > 0 && !isConnected(position === 0 ? segments : log, position)) {
+      node.findings.noteGap(source.from, position);
+    }
     // A delayed standby advances with the time instead.
     const isDue = standby.delayMs === 0 && newestEndOf(segments) > position;
     if (isDue || previous === undefined) pace.follower.wake();

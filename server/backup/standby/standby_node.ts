@@ -5,7 +5,7 @@
  * @module
  */
 import { type Deadline, Semaphore } from "../../../storage/env/mod.ts";
-import type { ObjectStore, TimelineParent } from "../../../storage/mod.ts";
+import { type ObjectStore, type TimelineParent, withObserver } from "../../../storage/mod.ts";
 import {
   type AdminOutcome,
   type ClusterRole,
@@ -24,6 +24,7 @@ import { abortableStore, type OpenArchive, storeAt } from "../abortable_store.ts
 import type { ArchiveAdmin } from "../archiving/archives.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 import type { ClusterNode } from "../archiving/archive_context.ts";
+import { FindingReports } from "./finding_reports.ts";
 import { PrimaryWatch } from "./primary_watch.ts";
 
 /** A node's `--follow` and `--delay`. */
@@ -75,6 +76,7 @@ export class StandbyNode {
   /** When this node first tried to release the shards at a position, as a version. */
   firstRelease: { readonly position: number; readonly startedAt: number } | undefined;
   readonly primaryWatch: PrimaryWatch;
+  readonly findings: FindingReports;
   /** Serializes the checks of promotions, which use the scratch directory, with the removal of that directory. */
   readonly scratchLock: Semaphore = new Semaphore(1);
 
@@ -82,6 +84,13 @@ export class StandbyNode {
     this.config = config;
     this.stopping = stopping;
     this.primaryWatch = new PrimaryWatch(config.clock);
+    this.findings = new FindingReports({
+      clock: config.clock,
+      logger: config.logger,
+      signal: stopping,
+      followedUrl: () => this.replay?.from,
+      storeOf: (url) => this.storeOf(url),
+    });
     this.delayMsMin = config.follow?.delayMs ?? 0;
   }
 
@@ -127,7 +136,8 @@ export class StandbyNode {
 
   /** Returns the store of an archive. It opens lazily, so that a forced promotion can do without the archive. */
   storeOf(url: string, signal: AbortSignal = this.stopping): ObjectStore {
-    return abortableStore(storeAt(url, this.config.open), signal);
+    const store = withObserver(storeAt(url, this.config.open), this.findings.observerOf(url));
+    return abortableStore(store, signal);
   }
 
   /** Returns the stores of this node's `--archive` settings. */

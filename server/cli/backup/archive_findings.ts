@@ -1,5 +1,6 @@
 /**
- * Passes what a command learns by reading an archive itself on to the clusters that write there.
+ * Passes what a command learns by reading an archive itself on to the clusters that write there, and warns of what
+ * has reached none.
  *
  * @module
  */
@@ -8,12 +9,11 @@ import {
   type EncryptedStore,
   ignoreArchiveError,
   isSurveyRequested,
-  listLogAfter,
+  notifyArchivers,
   type ObjectDamage,
   type ObjectStore,
-  putDamageNotice,
-  requestSurvey,
-  timelineNames,
+  readHistory,
+  timelineOfObject,
   trackedDamage,
 } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
@@ -22,18 +22,13 @@ import { atCommandEnd, type CliIo } from "../cli_io.ts";
 /** Tells the cluster by a request, if the command has one. @param isDamage False for a gap. Never rejects. */
 export type TellServer = (isDamage: boolean) => Promise<boolean>;
 
-/** Only the newest timelines can have an archiver. */
-const timelineCountMax = 8;
-/** A timeline that was written within this time gets a request. A starting archiver lists the archive anyway. */
-const recentMicros = 3_600_000_000;
-/** A running archiver uploads at least once a minute. */
-const liveMicros = 120_000_000;
 const servedMsMax = 5_000;
 const pollMs = 200;
 
 /** Collects the findings of all reads from a store, and reports them when the command ends. */
 export function reportFindings(io: CliIo, store: EncryptedStore, tellServer?: TellServer): void {
   let damaged = new Map<string, ObjectDamage>();
+  const gapped = new Set<string>();
   let hasChanged = false;
   store.observer = {
     onDamage({ name, reason }): void {
@@ -43,42 +38,60 @@ export function reportFindings(io: CliIo, store: EncryptedStore, tellServer?: Te
       if (damaged.size < 16 * damagedCountMax) return;
       damaged = new Map(trackedDamage(damaged.values()).map((one) => [one.name, one]));
     },
-    onChange: (): void => void (hasChanged = true),
+    onChange(timeline): void {
+      hasChanged = true;
+      if (timeline !== undefined) gapped.add(timeline);
+    },
   };
   atCommandEnd(io, async () => {
     const isDamage = damaged.size > 0;
     if (!isDamage && !hasChanged) return;
-    if (await tellArchivers(store, trackedDamage(damaged.values())).catch(ignoreArchiveError)) {
-      return;
-    }
-    if (await tellServer?.(isDamage) || !isDamage) return;
+    const unheard = await tellArchivers(store, { damaged: trackedDamage(damaged.values()), gapped })
+      .catch(ignoreArchiveError);
+    if (unheard?.size === 0 || await tellServer?.(isDamage)) return;
+    const why = unheard === undefined
+      ? "the findings could not be recorded in the archive"
+      : `no running cluster has responded to the findings in timeline ${[...unheard].join(", ")}`;
     io.writeError(
-      "warning: the damage could not be recorded in the archive, so the cluster's status may not " +
-        "show it: run `ankylo backup verify` on the cluster\n",
+      `warning: ${why}, so the cluster's status may not show them: run \`ankylo backup verify\` ` +
+        "on the cluster\n",
     );
   });
 }
 
-/** Writes the notices, and waits briefly until each running archiver has read them. @throws {ArchiveError} */
-async function tellArchivers(store: ObjectStore, damaged: readonly ObjectDamage[]): Promise<true> {
+/**
+ * Writes the notices, and waits briefly until the running archivers have read them.
+ *
+ * @param findings.gapped The timelines that have a gap in their recovery windows.
+ * @returns The timelines whose findings no archiver has read.
+ * @throws {ArchiveError}
+ */
+async function tellArchivers(
+  store: ObjectStore,
+  { damaged, gapped }: {
+    readonly damaged: readonly ObjectDamage[];
+    readonly gapped: ReadonlySet<string>;
+  },
+): Promise<ReadonlySet<string>> {
   const clock = new SystemClock();
-  for (const one of damaged) await putDamageNotice(store, one);
-  const live: string[] = [];
-  for (const timeline of (await timelineNames(store)).slice(-timelineCountMax)) {
-    const nowMicros = clock.wallMicros();
-    const folder = `${timeline}/`;
-    const last = (await listLogAfter({ store, folder }, nowMicros - recentMicros)).segments.at(-1);
-    if (last === undefined) continue;
-    // An open request shows that nobody serves them.
-    if (await isSurveyRequested(store, timeline)) continue;
-    await requestSurvey(store, timeline);
-    if (last.to > nowMicros - liveMicros) live.push(timeline);
-  }
-  // An older timeline has usually just been succeeded.
-  const newest = live.at(-1);
+  const live = await notifyArchivers(store, { damaged, nowMicros: clock.wallMicros() });
+  const waiting = new Set(live);
+  const withDamage = new Set(damaged.map(({ name }) => timelineOfObject(name)));
+  const withGap = new Set(gapped);
   const deadlineMs = clock.monotonicMs() + servedMsMax;
-  while (newest && clock.monotonicMs() < deadlineMs && await isSurveyRequested(store, newest)) {
+  // Any other finding concerns the newest timeline. An older one has usually just been succeeded.
+  const isHeard = (): boolean =>
+    withDamage.size + withGap.size === 0 && !waiting.has(live.at(-1) ?? "");
+  while (waiting.size > 0 && !isHeard() && clock.monotonicMs() < deadlineMs) {
     await clock.sleep(pollMs);
+    for (const timeline of waiting) {
+      if (await isSurveyRequested(store, timeline)) continue;
+      waiting.delete(timeline);
+      withGap.delete(timeline);
+      for (const { folder } of await readHistory(store, timeline)) {
+        withDamage.delete(timelineOfObject(folder));
+      }
+    }
   }
-  return true;
+  return withDamage.union(withGap);
 }

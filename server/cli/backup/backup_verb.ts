@@ -25,7 +25,7 @@ import {
 } from "./archive_options.ts";
 import { defineBackupPolicy } from "./backup_policy_verb.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import { verificationFailure } from "../../archive/verification_failure.ts";
+import { type Findings, verificationFailure } from "../../archive/verification_failure.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
 import { runJob } from "../support/job_follower.ts";
@@ -42,6 +42,7 @@ import {
   shellOptions,
   shellWord,
   sizeText,
+  visible,
 } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
 import { clientOf, keepDuration, wholeNumber, withExamples } from "../support/verb_options.ts";
@@ -115,8 +116,9 @@ function addUpkeep(command: Command, io: CliIo): void {
   verify.action(async (options: ArchiveOptions) => {
     const found = await runTask(io, "verify", {}, options);
     await print(io, found, options, verifyText);
-    if (verificationFailure(found) !== undefined) {
-      throw new CliError("object_damaged", "Archive verification failed: see the report above");
+    const failure = verificationFailure(found);
+    if (failure !== undefined) {
+      throw new CliError("object_damaged", `Archive verification failed: ${visible(failure)}`);
     }
   });
 
@@ -239,26 +241,25 @@ function drillText({ isPassed, time, rpoMs, rtoMs, keyCount }: Result): string {
     `${ageText(Number(rtoMs))}; archive lag ${ageText(Number(rpoMs))}`;
 }
 
-function verifyText({ pieceCount, readBytes, keyIds, problems, gaps, lastGood }: Result): string {
-  const found = problems as readonly {
-    readonly name: string;
-    readonly reason: string;
-    readonly isCovered: boolean;
-  }[];
-  const keys = keyIds as readonly string[];
+function verifyText(result: Result): string {
+  const { problems, gaps, lastGood } = result as Result & Findings;
+  const keys = result.keyIds as readonly string[];
+  const foreignText = " (in a timeline of another cluster)";
+  const isHarmless = verificationFailure(result) === undefined && problems.length + gaps.length > 0;
   return [
-    `${grouped(Number(pieceCount))} segments read, ${sizeText(Number(readBytes))}: ` +
-    (found.length === 0 ? "all are intact" : `${found.length} objects failed verification`),
-    ...found.map(({ name, reason, isCovered }) =>
-      `  ${name}: ${reason}${isCovered ? "; recoverable from other objects" : ""}`
+    `${grouped(Number(result.pieceCount))} segments read, ${sizeText(Number(result.readBytes))}: ` +
+    (problems.length === 0 ? "all are intact" : `${problems.length} objects failed verification`),
+    ...problems.map(({ name, reason, isCovered, isForeign }) =>
+      `  ${name}: ${reason}${isCovered ? "; recoverable from other objects" : ""}` +
+      (isForeign ? foreignText : "")
     ),
     // A piece that is gone is in no listing: only its gap tells of it.
-    ...(gaps as (PastView["gaps"][number] & { isDiscarded?: true })[]).map((
-      { from, to, isDiscarded },
-    ) =>
+    ...gaps.map(({ from, to, isDiscarded, isExpired, isForeign }) =>
       `the log has a gap: ${shownTime(from)} to ${shownTime(to)} cannot be restored` +
-      (isDiscarded ? ", because the backlog was discarded during an outage of the archive" : "")
+      (isDiscarded ? ", because the backlog was discarded during an outage of the archive" : "") +
+      (isExpired ? " (before the recovery window)" : "") + (isForeign ? foreignText : "")
     ),
+    ...isHarmless ? ["none of these findings is a threat to the recovery window"] : [],
     lastGood === null ? "nothing can be restored" : `latest recovery point: ${shownTime(lastGood)}`,
     ...(keys.length === 0 ? [] : [`keys in use: ${keys.join(", ")}`]),
   ].join("\n");

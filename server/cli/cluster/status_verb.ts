@@ -46,6 +46,7 @@ type NodeStatus = Status & {
 /** The used part of `/v1/overview`. */
 interface Overview {
   readonly verdict?: Verdict;
+  readonly backupVerdict?: Verdict | null;
   readonly problems?: readonly { readonly severity: string; readonly detail: string }[];
   readonly cannotLose?: readonly FailurePoint[];
   readonly nodes?: readonly { readonly name: string; readonly reported: boolean }[];
@@ -55,6 +56,9 @@ interface Overview {
 
 /** Time in which another node has to answer. */
 const answerMsMax = 2_000;
+/** `--strict` waits for up to 10 s for a first backup, which takes a new cluster only a moment. */
+const backupPollMs = 250;
+const backupPollCountMax = 40;
 
 export function defineStatus(command: Command, io: CliIo): void {
   command
@@ -107,11 +111,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       sizeBytes: found === undefined ? null : dataSizeBytes(found),
     };
   }));
-  // With a timeout, the node waits longer for the reports of busy members.
-  const headers = { "ankylo-timeout": "5s" };
-  // A node that starts, or was removed, has no overview.
-  const overview: Overview =
-    await client.json("/v1/overview", { headers }).catch(ignore(CliError)) ?? {};
+  const overview = await overviewOf(client, options);
   const { verdict, problems, standby, standbys, cannotLose } = overview;
   const { leaders } = cluster;
   const checkStrictly = async (): Promise<void> => {
@@ -196,6 +196,21 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   }
   if (options.all === true) await printPairs(io, flatten(status));
   if (options.strict === true) await checkStrictly();
+}
+
+async function overviewOf(client: ServerCalls, { strict }: StatusOptions): Promise<Overview> {
+  // With a timeout, the node waits longer for the reports of busy members.
+  const headers = { "ankylo-timeout": "5s" };
+  for (let count = 0;; count++) {
+    // A node that starts, or was removed, has no overview.
+    const overview: Overview =
+      await client.json("/v1/overview", { headers }).catch(ignore(CliError)) ?? {};
+    const isPending = overview.verdict?.state === "unknown" &&
+      overview.backupVerdict?.state === "unknown" &&
+      overview.nodes?.every(({ reported }) => reported);
+    if (!strict || !isPending || count === backupPollCountMax) return overview;
+    await new Promise((resolve) => setTimeout(resolve, backupPollMs));
+  }
 }
 
 function standbyText({ clusterId, url, replayedUpTo, lastSeen, held }: ListedStandby): string {

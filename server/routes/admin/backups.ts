@@ -4,6 +4,7 @@
  * @module
  */
 import {
+  ArchiveError,
   type ArchiveNews,
   type ArchiveObserver,
   type ArchiveState,
@@ -12,6 +13,8 @@ import {
   type ObjectDamage,
   type ObjectStore,
   putRestorePoint,
+  ShardError,
+  timelinesOf,
 } from "../../node/mod.ts";
 import {
   archiveTasks,
@@ -32,7 +35,7 @@ import { required, textField, word } from "../../wire/fields.ts";
 import { listSchema, objectSchema, time } from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
-import { isolateInvariants } from "../../../storage/env/mod.ts";
+import { ignore, isolateInvariants } from "../../../storage/env/mod.ts";
 
 /** The parameter that chooses among several archives. */
 export const archiveTarget = textField(
@@ -166,16 +169,29 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
                 observer,
                 onDeleted: (deleted) => deletion = deleted,
                 recordLoss: (reason) => archives.recordDeletion(`${archive.target}: ${reason}`),
-                onVerified: (damage) => archives.recordVerification(archive.target, damage),
+                cluster: {
+                  timelines: timelinesOf(archive),
+                  findLosses: (untracked) =>
+                    archives.findLosses(archive.target, { damaged, untracked })
+                      .catch(ignore(ShardError)).catch(ignoreArchiveError),
+                },
               };
+              const isOwnCheck = task === "check" && (given.past ?? past) === past;
               // A task uses only the archive and scratch files.
               const result = await isolateInvariants(() => runArchiveTask(task, tools, given))
+                .catch(async (error) => {
+                  if (isOwnCheck && isRefusal(error)) {
+                    await archives.recordCheck(archive.target, error.message);
+                  }
+                  throw error;
+                })
                 // The hourly survey reports an archive that cannot be listed.
                 .finally(() =>
                   archives.reassess(archive.target, { damaged, deletion, mayBeRepaired: true })
                     .catch(ignoreArchiveError)
                 );
               if (task !== "check") return result;
+              if (isOwnCheck) await archives.recordCheck(archive.target, null);
               const startedAtMs = clock.monotonicMs();
               const deadlineMs = startedAtMs + archivedMsMax;
               const version = exchange.context.database.versionNow;
@@ -262,6 +278,11 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
         }),
     }),
   ]);
+}
+
+/** Tells whether an error lasts until an operator acts. The archiver notices outages and damage by itself. */
+function isRefusal(error: unknown): error is ArchiveError {
+  return error instanceof ArchiveError && ["store_refused", "key_missing"].includes(error.code);
 }
 
 /** Returns an observer that lists the damage. A gap needs no report, because a survey follows anyway. */

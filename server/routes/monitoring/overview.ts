@@ -148,10 +148,11 @@ export function clusterSurvey(server: RequestServer) {
     ]);
     const found = overviewOf(context, { shards, told, links: view?.links, isOperator });
     const whyIncomplete = whySurveyIncomplete(context, { hasLinks: view !== undefined });
+    const awaitedBackup = told.values().find((one) => one.awaitedBackup)?.awaitedBackup;
     return {
       ...found,
-      verdict: clusterVerdict({ ...found, whyIncomplete }),
-      backupVerdict: backupVerdict(found),
+      verdict: clusterVerdict({ ...found, whyIncomplete, awaitedBackup }),
+      backupVerdict: backupVerdict({ ...found, awaitedBackup }),
     };
   }
   return { overview, loads };

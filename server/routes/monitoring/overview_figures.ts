@@ -58,6 +58,8 @@ export interface NodeFigures extends PeerFigures {
   readonly damage: string | null;
   /** Set if the node has lost files, and counts in no quorum. */
   readonly cannotStore?: true;
+  /** An archive in which no full backup of the cluster is known yet. */
+  readonly awaitedBackup?: string;
   readonly shortage: string | null;
   readonly clockProblem: string | null;
   /** Absent while syncs are fast. */
@@ -120,6 +122,7 @@ export function figuresOf(
 ): NodeFigures {
   const exceeded = quotas.filter(({ isExceeded }) => isExceeded)
     .map(({ prefix, usedBytes, sizeBytesMax }) => ({ prefix, usedBytes, sizeBytesMax }));
+  const awaitedBackup = node.archives.awaitingBackup().at(0);
   return {
     version: productVersion,
     protocol: peers.ownProtocol,
@@ -143,6 +146,7 @@ export function figuresOf(
         ...status.window && { windowState: status.window.state },
       }];
     }),
+    ...awaitedBackup !== undefined && { awaitedBackup },
     damage: cluster.damage ?? null,
     ...cluster.cannotStore === true && { cannotStore: true },
     shortage: node.shortage ?? null,

@@ -44,6 +44,9 @@ export interface VerdictFacts {
     readonly isRestore: boolean;
     readonly lagMs: number | null;
   } | null;
+  readonly archives: readonly ArchiveFigures[];
+  /** An archive in which no full backup of the cluster is known yet. */
+  readonly awaitedBackup?: string;
   /** Worst first. */
   readonly problems: Problems;
   /** Why the responding node lacks further facts, as a sentence without a full stop. */
@@ -75,17 +78,27 @@ export function clusterVerdict(facts: VerdictFacts): Verdict {
   const why = facts.whyIncomplete ??
     (late.length > 0 ? `${late.join(", ")} did not report in time` : undefined);
   if (why !== undefined) return verdict("unknown", "Health unknown", why);
-  return standby ? standbyVerdict(standby) : healthyVerdict(facts);
+  if (standby) return standbyVerdict(standby);
+  if (facts.awaitedBackup !== undefined) {
+    const detail =
+      `Nothing can be restored from ${facts.awaitedBackup} before its first full backup`;
+    return verdict("unknown", "First backup pending", detail);
+  }
+  // A failing job becomes a problem only after some time.
+  if (facts.archives.some(({ windowState }) => windowState === "threatened")) {
+    return verdict("unknown", "Health unknown", threatenedText);
+  }
+  return healthyVerdict(facts);
 }
 
 /** Returns the verdict on the backups; null without an archive. It is `healthy` only if each window is restorable. */
 export function backupVerdict(
-  { archives, problems }: {
-    readonly archives: readonly ArchiveFigures[];
-    readonly problems: Problems;
-  },
+  { archives, problems, awaitedBackup }: Pick<
+    VerdictFacts,
+    "archives" | "problems" | "awaitedBackup"
+  >,
 ): Verdict | null {
-  if (archives.length === 0) return null;
+  if (archives.length === 0 && awaitedBackup === undefined) return null;
   if (archives.some(({ phase }) => phase === "silent")) {
     return verdict("unknown", "Unknown", "The archiver has not reported");
   }
@@ -95,18 +108,14 @@ export function backupVerdict(
   if (worst !== undefined) return verdict(worst.severity, "At risk", worst.detail);
   const hasWindow = (state: ArchiveFigures["windowState"]): boolean =>
     archives.some(({ windowState }) => windowState === state);
-  if (hasWindow("threatened")) {
-    return verdict(
-      "warning",
-      "At risk",
-      "The recovery window is threatened: run ankylo archive status",
-    );
-  }
+  if (hasWindow("threatened")) return verdict("warning", "At risk", threatenedText);
   const starting = archives.find(({ phase }) => phase !== "shipping");
   if (starting !== undefined) {
     return verdict("unknown", "Starting", starting.waiting ?? "Archiving has not resumed yet");
   }
-  if (hasWindow("none")) return verdict("unknown", "Pending", "There is no full backup yet");
+  if (hasWindow("none") || awaitedBackup !== undefined) {
+    return verdict("unknown", "Pending", "There is no full backup yet");
+  }
   if (archives.some(({ windowState }) => windowState !== "restorable")) {
     return verdict("unknown", "Unknown", "The archiver has not checked the recovery window");
   }
@@ -116,6 +125,8 @@ export function backupVerdict(
   const drill = isTested ? "the last test restore passed" : "no test restore yet";
   return verdict("healthy", "Up to date", `${lag}, ${drill}`);
 }
+
+const threatenedText = "The recovery window is threatened: run ankylo archive status";
 
 /** Names of the jobs that make, check and delete backups. */
 const backupJobs = /backup|archive|segment|drill|recovery_window/;

@@ -39,10 +39,12 @@ export interface ArchiveState {
   readonly otherCluster?: { readonly clusterId: string; readonly timeline: string };
   /** The end of the last backlog that was discarded. Known since release 0.6.0, like the next field. */
   readonly discardedThrough?: number;
-  /** The newest damage that the last verification has found, if `window` cannot list all of it. */
+  /** The newest damage that the last verification has found, if `window` cannot list it. */
   readonly damage?: UncoveredDamage | null;
   /** Known since release 0.7.0. An archiver of an earlier release leaves it unchanged. */
   readonly window?: WindowRecord;
+  /** Why the store or the keys have refused the last `archive check`. Known since release 0.7.0. */
+  readonly checkFailure?: string | null;
 }
 
 /** What the last survey of an archive has found about its recovery window. */

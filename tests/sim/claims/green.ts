@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { isBaseBackup, listHistory, readHistory } from "../../../storage/mod.ts";
 import { drawOne } from "../configuration/configuration.ts";
 import type { Cluster } from "./cluster.ts";
 import { copyCount, failurePoints, groupsOf, hasQuorum } from "./redundancy.ts";
@@ -20,10 +21,14 @@ const failoverMsMax = 30_000;
 /** Runs `status --strict` at a random node. A flaw counts if it exists both before and after the command. */
 export async function checkStatus(stage: Stage, cluster: Cluster): Promise<CommandResult> {
   const before = flawsOf(stage, cluster);
+  const { timeline } = cluster;
   const result = await stage.command("status --strict", cluster.serving);
   const lasting = flawsOf(stage, cluster).filter((flaw) => before.includes(flaw));
   if (result.code === 0 && lasting.length > 0) {
     throw new FalseClaimError("green", `${lasting.join("; ")}\n${result.text}`);
+  }
+  if (result.code === 0 && !await hasHadBackup(stage, cluster, timeline)) {
+    throw new FalseClaimError("green", `nothing can be restored from ${timeline}\n${result.text}`);
   }
   if (result.code === 0) stage.note("checked: green");
   else if (lasting.length > 0) stage.note("checked: not green with a flaw");
@@ -110,6 +115,18 @@ function indispensableZone({ plan }: Stage, { zones, site }: Cluster): string | 
     const otherCount = site.names.length - nodes.length;
     return nodes.length >= otherCount && 2 * otherCount <= plan.replicaCount;
   })?.[0];
+}
+
+/** The timelines of each run that have had a full backup. Later damage counts only once something has read it. */
+const backedUp = new WeakMap<Stage, Set<string>>();
+
+/** Returns false if a cluster has written one timeline throughout a command, and its history has no full backup yet. */
+async function hasHadBackup(stage: Stage, cluster: Cluster, timeline?: string): Promise<boolean> {
+  const known = backedUp.getOrInsert(stage, new Set());
+  if (timeline === undefined || timeline !== cluster.timeline || known.has(timeline)) return true;
+  const { segments } = await listHistory(stage.store, await readHistory(stage.store, timeline));
+  if (segments.some(isBaseBackup)) known.add(timeline);
+  return known.has(timeline);
 }
 
 /** Returns the reasons why a cluster must not be green. */

@@ -3,6 +3,7 @@
  *
  * A restore to that time must equal the history that the clients have recorded, unless the archive has damage that
  * nothing has read yet. Once a command has found damage, the status must not be green either, even after a restart.
+ * `backup verify` must fail if a time is lost, and whenever it fails, the status must not be green.
  *
  * @module
  */
@@ -108,10 +109,14 @@ export async function damageArchive(stage: Stage): Promise<void> {
   const lost = suspects.filter((_, index) => restores[index] instanceof ArchiveError);
 
   const reader = isDeleted && random.below(2) === 0 ? "list" : "verify";
-  if (reader === "verify") await stage.command("backup verify");
+  const verified = reader === "verify" ? await stage.command("backup verify") : undefined;
+  if (verified?.code === 0 && lost.length > 0) {
+    throw new FalseClaimError("restorable", `${lost[0]} is lost\n${verified.text}`);
+  }
+  const hasFailed = verified?.text.includes("Archive verification failed") === true;
   const listed = await checkWindow(stage, suspects);
   const threat = `\`backup ${reader}\` has run since ${name} was damaged, and ${lost[0]} is lost`;
-  if (lost.length > 0 && listed !== undefined) {
+  if (hasFailed || (lost.length > 0 && listed !== undefined)) {
     primary.threats.add(threat);
     stage.note("checked: damage that was read");
   }

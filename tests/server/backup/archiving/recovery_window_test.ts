@@ -2,6 +2,7 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { WindowVerdict } from "../../../../server/backup/archiving/archive_admin.ts";
 import { withRecentUploads } from "../../../../server/backup/archiving/recent_uploads.ts";
 import { runArchiveTask } from "../../../../server/archive/archive_tasks.ts";
+import type { VerifyingCluster } from "../../../../server/archive/verification.ts";
 import { verificationFailure } from "../../../../server/archive/verification_failure.ts";
 import { expireManually } from "../../../../server/archive/manual_expiry.ts";
 import {
@@ -71,6 +72,24 @@ class BackedUp {
   reassess(): Promise<void> {
     const reassessing = this.node.archives.reassess(target, { mayBeRepaired: true });
     return this.cluster.world.scheduler.until(reassessing);
+  }
+
+  /** Returns the gaps and failures of `backup verify --from` and of `backup verify`, and then the verdict. */
+  async verify(): Promise<unknown[]> {
+    const { store, world: { scheduler } } = this.cluster;
+    const { archives } = this.node;
+    const scratch = () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
+    const cluster: VerifyingCluster = {
+      timelines: [this.cluster.state().past],
+      findLosses: (untracked) => archives.findLosses(target, { untracked }),
+    };
+    const outcome: unknown[] = [];
+    for (const one of [undefined, cluster]) {
+      const tools = { store, clock: new SimClock(scheduler), scratch, cluster: one };
+      const result = await scheduler.until(runArchiveTask("verify", tools, Object({})));
+      outcome.push(Object(result).gaps.length, verificationFailure(result) !== undefined);
+    }
+    return [...outcome, this.verdict.state];
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -217,7 +236,7 @@ Deno.test("what a drill finds outlasts a change of leader and a restart, and end
   const untilClaimed = () => cluster.until(() => one.node.archives.status(target) !== undefined);
   check();
   // The state of the cluster suffices, as it must in a full store.
-  await damage(cluster.store, await namesIn(cluster.store, /^damaged\//), "delete");
+  await damage(cluster.store, await namesIn(cluster.store, /^standby\/damaged\//), "delete");
   const { name } = await cluster.shipping();
   const image = cluster.kill(name);
   await untilClaimed();
@@ -232,7 +251,7 @@ Deno.test("what a drill finds outlasts a change of leader and a restart, and end
   await cluster.until(() => one.verdict.damaged.length === 0);
   await one.run("drill");
   await cluster.until(() => one.verdict.state === "restorable" && one.failing.length === 0);
-  deepEqual(await namesIn(cluster.store, /^damaged\//), []);
+  deepEqual(await namesIn(cluster.store, /^standby\/damaged\//), []);
 });
 
 Deno.test("a notice in the archive counts within seconds, but only if the archiver confirms it", async () => {
@@ -247,7 +266,7 @@ Deno.test("a notice in the archive counts within seconds, but only if the archiv
     equal(await isSurveyRequested(store, cluster.state().past), false);
     deepEqual(one.failing, isCorrupt ? ["recovery_window"] : []);
     equal(one.verdict.spans.length, isCorrupt ? 2 : 1);
-    equal((await namesIn(store, /^damaged\//)).length, Number(isCorrupt));
+    equal((await namesIn(store, /^standby\/damaged\//)).length, Number(isCorrupt));
   }
 });
 
@@ -311,7 +330,7 @@ Deno.test("expiry does not rely on a verified backup that is known to be corrupt
     if (how !== "intact") await damage(store, [name], "corrupt");
     // A full store takes no notice, so the archiver must rely on its own record.
     store.beforePut = (name) => {
-      if (how !== "scheduled" || !name.startsWith("damaged/")) return;
+      if (how !== "scheduled" || !name.startsWith("standby/damaged/")) return;
       throw new ArchiveError("store_unavailable", "StorageFull");
     };
     await scheduler.until(archives.reassess(target, { damaged: [{ name, reason: "" }] }));
@@ -339,7 +358,7 @@ Deno.test("false notices do not crowd out a true one", async () => {
     }
     await one.reassess();
     deepEqual(one.verdict.damaged.map(({ name }) => name), [name]);
-    equal((await namesIn(store, /^damaged\//)).length, 1);
+    equal((await namesIn(store, /^standby\/damaged\//)).length, 1);
   }
 });
 
@@ -378,15 +397,8 @@ Deno.test("an expiry is no loss, even if the archiver reads its notice before it
 
 Deno.test("a verification fails for a gap exactly if the verdict does", async () => {
   await using cluster = await ArchivedCluster.open(["a"], { backlogBytesMax: 100_000 });
-  const { store, world: { scheduler } } = cluster;
+  const { store } = cluster;
   const one = new BackedUp(cluster);
-  const outcome = async (): Promise<unknown[]> => {
-    const scratch = () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
-    const tools = { store, clock: new SimClock(scheduler), scratch };
-    const result = await scheduler.until(runArchiveTask("verify", tools, Object({})));
-    await one.reassess();
-    return [Object(result).gaps.length, verificationFailure(result), one.verdict.state];
-  };
   await cluster.shipping();
   await one.write();
   store.isAway = true;
@@ -403,18 +415,91 @@ Deno.test("a verification fails for a gap exactly if the verdict does", async ()
   }
   await one.write();
   await cluster.run(130_000);
-  deepEqual(await outcome(), [1, undefined, "restorable"]);
+  deepEqual(await one.verify(), [1, false, 1, false, "restorable"]);
 
   // A loss at either end widens the same gap.
   const [{ to: end }, { from: start }] = one.verdict.spans;
   const ends = [`/log/${versionName(end)}-`, `/backup/${versionName(start)}-`];
   for (const pattern of ends) {
     const repair = await damage(store, await namesIn(store, new RegExp(pattern)), "delete");
-    deepEqual(await outcome(), [1, "the log has a gap", "threatened"], pattern);
+    deepEqual(await one.verify(), [1, true, 1, true, "threatened"], pattern);
     await one.reassess();
-    equal((await outcome())[1], "the log has a gap", pattern);
+    equal((await one.verify())[1], true, pattern);
     await repair();
-    deepEqual(await outcome(), [1, undefined, "restorable"], pattern);
+    deepEqual(await one.verify(), [1, false, 1, false, "restorable"], pattern);
+  }
+});
+
+Deno.test("a gap fails a verification and the verdict until it has left the window", async () => {
+  await using one = await BackedUp.open();
+  const { cluster, cluster: { store, world: { scheduler } } } = one;
+  await damage(store, (await namesIn(store, /\/log\//)).slice(2, 3), "delete");
+  deepEqual(await one.verify(), [1, true, 1, true, "threatened"]);
+  // The count keeps the old backups and their log.
+  const change = { set: { keepMs: 30_000, keepFullCount: 9 }, reset: [] };
+  await scheduler.until(one.node.archives.changePolicy(target, change, cluster.member().soon));
+  await cluster.run(70_000);
+  deepEqual(await one.verify(), [1, false, 1, false, "restorable"]);
+});
+
+Deno.test("a verification waits until a new archiver is certain of a recent gap", async () => {
+  await using one = await BackedUp.open([..."abc"]);
+  const { cluster, cluster: { store } } = one;
+  await one.write();
+  const recent = (await namesIn(store, /\/log\//)).slice(-2, -1);
+  await one.run("full");
+  cluster.kill((await cluster.shipping()).name);
+  await damage(store, recent, "delete");
+  await cluster.shipping();
+  await one.reassess();
+  deepEqual(one.verdict.threats, []);
+  const finding = one.node.archives.findLosses(target, {});
+  match(`${await cluster.world.scheduler.until(finding)}`, /cannot be restored/);
+  equal(one.verdict.state, "threatened");
+});
+
+Deno.test("an object that a verification may not read is a threat, until one has read it", async () => {
+  await using one = await BackedUp.open();
+  const { cluster, cluster: { store, world: { scheduler } } } = one;
+  const [refused] = (await namesIn(store, /\/log\//)).slice(2);
+  const reader = new TestStore(store);
+  reader.get = (name) =>
+    name === refused
+      ? Promise.reject(new ArchiveError("store_refused", "Permission denied"))
+      : store.get(name);
+  const tools = {
+    store: reader,
+    clock: new SimClock(scheduler),
+    scratch: () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" }),
+    cluster: {
+      timelines: [cluster.state().past],
+      findLosses: (untracked) => one.node.archives.findLosses(target, { untracked }),
+    } satisfies VerifyingCluster,
+  };
+  const result = await scheduler.until(runArchiveTask("verify", tools, Object({})));
+  match(verificationFailure(result) ?? "", /Permission denied/);
+  deepEqual(one.failing, ["recovery_window"]);
+  deepEqual(await one.verify(), [0, false, 0, false, "restorable"]);
+});
+
+Deno.test("a cluster awaits its first backup, also after a restart, and never afterwards", async () => {
+  await using cluster = ArchivedCluster.closed(["a"]);
+  const awaiting = (): readonly string[] => cluster.member().node.archives.awaitingBackup();
+  cluster.store.beforePut = (name) => {
+    if (name.includes("/backup/")) throw new ArchiveError("store_unavailable", "StorageFull");
+  };
+  await cluster.start([["a", undefined]]);
+  for (const expected of [[target], []]) {
+    deepEqual(awaiting(), expected);
+    await cluster.run(10_000);
+    deepEqual(awaiting(), expected);
+    await cluster.start([["a", cluster.kill("a")]]);
+    for (const _ of [1, 2, 3]) {
+      await cluster.run(1_000);
+      deepEqual(awaiting(), expected);
+    }
+    cluster.store.beforePut = () => {};
+    await cluster.until(() => awaiting().length === 0, 200_000);
   }
 });
 
@@ -428,7 +513,7 @@ Deno.test("a notice that the node may not read does not stop backups", async () 
       const refusal = new ArchiveError("store_refused", "Permission denied");
       Object.assign(store, {
         [call]: (name: string) =>
-          name.startsWith("damaged/") ? Promise.reject(refusal) : allowed(name),
+          name.startsWith("standby/damaged/") ? Promise.reject(refusal) : allowed(name),
       });
     }
     await one.run("full");

@@ -108,7 +108,7 @@ Deno.test("the result of a verification outlasts the archiver", async () => {
   const version = archiver.node.database.versionNow;
   for (const damage of [{ version, reason: "checksum" }, undefined]) {
     const { name, node, scheduler } = archiver;
-    await scheduler.until(node.archives.recordVerification(target, damage));
+    await scheduler.until(node.archives.findLosses(target, { untracked: damage }));
     const image = cluster.kill(name);
     archiver = await cluster.shipping();
     await cluster.start([[name, image]]);

@@ -22,6 +22,7 @@ const healthy: VerdictFacts = {
   canWrite: true,
   canLoseCount: 1,
   standby: null,
+  archives: [],
   problems: [],
 };
 const standby = { from: "s3://b", isRestore: false, lagMs: 3_000 };
@@ -36,6 +37,8 @@ Deno.test("clusterVerdict() is healthy only if all facts are known", () => {
     [{ standby }, "healthy", "Standby"],
     [{ nodes: [node("a"), node("b", false)] }, "unknown", "Health unknown"],
     [{ whyIncomplete: "a was removed" }, "unknown", "Health unknown"],
+    [{ awaitedBackup: "s3://b" }, "unknown", "First backup pending"],
+    [{ archives: [{ windowState: "threatened" } as ArchiveFigures] }, "unknown", "Health unknown"],
     [{ standby: { ...standby, lagMs: null } }, "unknown", "Standby, loading"],
     [{ standby: { ...standby, isRestore: true } }, "unknown", "Restore in progress"],
     [having("node_silent"), "warning", "Degraded"],
