@@ -38,12 +38,13 @@ import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { writerWithRole } from "../model/item_role.ts";
 import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
+import { requestOfOperation } from "../model/request_memory.ts";
 import { WriterTexts } from "../model/value.ts";
 import { failAfterTransient, KeyQueue, type Turn } from "../replica/key_queue.ts";
 import type { Leader, Offer } from "../replica/leader.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
-import { runBatch } from "./batch.ts";
+import { commandOfOperation, runBatch } from "./batch.ts";
 import { BatchSubmitter, type Write } from "./batch_commands.ts";
 import type { BatchSource } from "./batch_reads.ts";
 import { sharedRoleOf } from "./command_roles.ts";
@@ -149,6 +150,17 @@ export class CommandWriter {
     operations: readonly BatchOperation[],
     options: BatchOptions,
   ): Promise<readonly BatchOperationResult[]> {
+    if (operations.length === 1 && operations[0].op !== "get") {
+      // A client's single write needs no plan, window or order.
+      const position = options.positions?.[0] ?? 0;
+      const request = options.request && requestOfOperation(options.request, position);
+      try {
+        const result = await this.run(commandOfOperation(operations[0]), { ...options, request });
+        return [{ kind: "write", result }];
+      } catch (error) {
+        return [{ kind: "failed", error }];
+      }
+    }
     const queues = new Map<string, KeyQueue<Offer>>();
     const newQueue = (): KeyQueue<Offer> => new KeyQueue(options.request && failAfterTransient);
     return await runBatch(operations, options, {
