@@ -6,8 +6,10 @@
  * The first two are _takeovers_. The clusters act only on what the archive shows. The checker knows what really
  * happened.
  *
- * A restored cluster may be lost before its first upload. No takeover can address it then, so it reads the records of
- * its whole lineage (`server/backup/restore/lineage_records.ts`).
+ * A new cluster may be lost before its first upload, or use another archive. It is then _unlisted_, and no takeover can
+ * address it. It obeys the records that were added after it began: a restored or promoted cluster those of its
+ * lineage, and any other those of its predecessor (`server/backup/fencing/unlisted.ts`). A restore and a takeover also leave a trace
+ * of the new cluster, by which a later takeover names it. No step compares clocks.
  *
  * Omitted: the timing of checks and of expiry, which `fencing.ts` and `expiry.ts` cover.
  *
@@ -32,6 +34,15 @@ export const mistakes = {
   /** It also reads those of its source, which a takeover may have spared. */
   unlisted_reads_source: unfenced,
   unlisted_counts_nothing: fencedByEarlier,
+  /** Of the unlisted clusters, only restored ones read the records of other timelines. */
+  unlisted_successor_reads_own: unfenced,
+  unlisted_clone_reads_own: unfenced,
+  /** An unlisted successor also obeys the records that precede its own. */
+  unlisted_successor_obeys_all: "a successor is fenced by a takeover that preceded it",
+  names_listed_only: unfenced,
+  restore_leaves_no_trace: unfenced,
+  /** An original that is cut off obeys a recovery, although the recovered node still runs in it. */
+  obeys_practice_recovery: "a practice recovery stops a running original",
   /** A successor whose clock is ahead repeats its records, and takes a later copy for an earlier one. */
   obeys_repeated_record: fencedByEarlier,
   fences_every_relative: stoppedByTrial,
@@ -43,9 +54,7 @@ export const mistakes = {
   recovery_unaddressed: "a recovery is fenced by itself, or by an earlier one",
   restore_fences: "a restore fences a cluster",
   ignores_restores: "two primaries go unnoticed",
-  /** A takeover does not report a copy that it has failed to fence. */
-  reports_one_side: "only one side of a takeover reports the split brain",
-  reports_copies: "a copy raises an alarm in production",
+  ignores_later_copies: "only one side reports a split brain",
   expires_source: "a copy expires the backups of its source",
   expires_parents_only: "a cluster's own past never expires",
 } as const;
@@ -73,6 +82,10 @@ interface Timeline {
   readonly hasStopped?: true;
   /** Set while the archive has no object of it. */
   readonly isUnlisted?: true;
+  /** Set if it neither writes nor reads the archive. */
+  readonly isElsewhere?: true;
+  /** Set for a copy of disks. Until it is listed, it counts as the cluster whose disks it has. */
+  readonly isClone?: true;
   /** The following are known to the checker only. The takeovers that have claimed to replace its cluster. */
   readonly replacedBy: readonly number[];
   /** The restored copies beside which its cluster has run. */
@@ -114,10 +127,33 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
     for (const cause of causes) {
       add(`a ${cause} continues ${at}`, continued(state, { base: at, cause, mistake }));
     }
-    add(`a restore of ${at} is lost before its first upload`, [...state, {
-      ...{ ...blank, cause: "restore", link: at, status: "down", grewAfter: -1 },
-      ...{ hasPolicy: one.hasPolicy, hasStopped: true, isUnlisted: true },
-    }]);
+    const lost = { status: "down", grewAfter: -1, hasStopped: true, isUnlisted: true } as const;
+    const addUnlisted = (label: string, cause: Cause, traits?: Partial<Timeline>): void => {
+      const next = continued(state, { base: at, cause, mistake });
+      const added = next[state.length];
+      if (added.status !== "writing") return;
+      add(label, next.with(state.length, { ...added, ...lost, ...traits }));
+    };
+    addUnlisted(`a restore of ${at} is lost before its first upload`, "restore");
+    if (one.status === "writing") {
+      const next = continued(state, { base: at, cause: "recovery", mistake });
+      const isObeyed = mistake === "obeys_practice_recovery";
+      add(
+        `a copy of a disk of ${at} is recovered while that is cut off`,
+        isObeyed ? next.with(at, { ...next[at], status: "fenced", fencedBy: state.length }) : next,
+      );
+    }
+    // This bounds the number of states.
+    if (state.some(({ isUnlisted }) => isUnlisted)) continue;
+    for (const cause of ["promotion", "recovery"] as const) {
+      addUnlisted(`a ${cause} of ${at} is lost before its first upload`, cause);
+    }
+    if (one.status === "writing") {
+      addUnlisted(`a clone of ${at} is lost before its first upload`, "restore", { isClone: true });
+    }
+    for (const cause of ["promotion", "restore"] as const) {
+      addUnlisted(`a ${cause} of ${at} uses another archive`, cause, { isElsewhere: true });
+    }
   }
   return steps;
 }
@@ -125,10 +161,11 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
 /** Lets every running cluster archive. An idle one does so too, because a new copy probes its relatives. */
 function withArchiving(state: State): State {
   return state.map((one, at) => {
-    if (one.status !== "writing") return one;
+    if (one.status !== "writing" || one.isElsewhere) return one;
     const trials = [...state.keys()].filter((copy) =>
       one.trials.includes(copy) ||
-      (copy > at && state[copy].cause === "restore" && state[copy].status === "writing")
+      (copy > at && state[copy].cause === "restore" && state[copy].status === "writing" &&
+        !state[copy].isElsewhere)
     );
     return { ...one, trials, grewAfter: state.length - 1, isUnlisted: undefined };
   });
@@ -136,6 +173,7 @@ function withArchiving(state: State): State {
 
 /** Starts a cluster, which checks the records of its own timeline and of those that it was recovered from. */
 function started(state: State, at: number, mistake: Mistake | undefined): State {
+  if (state[at].isElsewhere) return state.with(at, { ...state[at], status: "writing" });
   const watched = chain(state, at, ["recovery"])
     .slice(0, mistake === "watches_one_link" ? 2 : undefined);
   const fencedBy = watched.flatMap((timeline) =>
@@ -149,13 +187,26 @@ function started(state: State, at: number, mistake: Mistake | undefined): State 
   return state.with(at, { ...state[at], status, fencedBy });
 }
 
-/** Returns the records of other timelines that an unlisted copy obeys: those that were added after its first start. */
+/** Returns the records of other timelines that an unlisted cluster obeys: those that were added after it began. */
 function lineageRecords(state: State, at: number, mistake: Mistake | undefined): number[] {
-  const { isUnlisted, link } = state[at];
-  if (!isUnlisted || mistake === "unlisted_reads_own") return [];
-  return state.filter((_, other) => other === link || mistake !== "unlisted_reads_source")
+  const { isUnlisted, isClone, link, cause } = state[at];
+  const isSuccessor = cause !== "restore";
+  const ignoring = isSuccessor
+    ? "unlisted_successor_reads_own"
+    : isClone
+    ? "unlisted_clone_reads_own"
+    : "unlisted_reads_own";
+  if (!isUnlisted || mistake === ignoring) return [];
+  const readsLineage = !isSuccessor && !isClone && mistake !== "unlisted_reads_source";
+  const obeyingAll = isSuccessor ? "unlisted_successor_obeys_all" : "unlisted_counts_nothing";
+  // A clone goes on reading the timelines that its original has continued.
+  const own = isClone && link !== undefined ? chain(state, link, ["recovery"]) : [link];
+  // A promoted cluster knows the order only where it has a record of its own.
+  const isOrdered = ({ records }: Timeline): boolean =>
+    cause === "promotion" && records.includes(at);
+  return state.filter((one, other) => own.includes(other) || readsLineage || isOrdered(one))
     .flatMap(({ records }) => records)
-    .filter((by) => by > at || mistake === "unlisted_counts_nothing");
+    .filter((by) => by > at || (by < at && mistake === obeyingAll));
 }
 
 /** Returns the earlier takeovers that may address a copy late. It passes over those of which it has counted a record. */
@@ -195,9 +246,23 @@ function continued(
     const hasDirectRecord = chain(state, at, ["recovery"]).includes(base);
     return at === base || (!hasDirectRecord && mistake !== "fences_followed_only");
   };
+  const isTraced = ({ cause }: Timeline): boolean =>
+    mistake !== "names_listed_only" &&
+    (cause !== "restore" || mistake !== "restore_leaves_no_trace");
+  // Naming excuses only a cluster that no record can reach.
+  const isExcused = (one: Timeline, at: number): boolean => {
+    if (one.isElsewhere) return isTraced(one);
+    if (!one.isUnlisted) return false;
+    const isReached = state.some(({ records }, other) =>
+      (other === one.link || (one.cause === "promotion" && records.includes(at))) &&
+      !named.includes(other) && isAddressed(other)
+    );
+    if (one.isClone) return named.includes(one.link ?? 0);
+    return one.cause !== "restore" && !isReached && isTraced(one);
+  };
   return state.map((one, at) => {
     if (at === id) return { ...one, named };
-    const isNamed = named.includes(at);
+    const isNamed = named.includes(at) || isExcused(one, at);
     return {
       ...one,
       ...!isNamed && isAddressed(at) && { records: [...one.records, id] },
@@ -235,16 +300,14 @@ function chain(state: State, at: number, followed: readonly string[]): number[] 
     : [at];
 }
 
-/** A cluster reports a relative, unless that descends from a restore which is later than its own timeline. */
+/** A cluster reports every relative that archives. */
 function reports(state: State, pair: readonly number[], mistake: Mistake | undefined): boolean {
   const [ownRoot, root] = pair.map((at) => chain(state, at, causes).at(-1));
   const [ownCopy, copy] = pair.map((at) =>
     Math.min(...chain(state, at, ["promotion", "recovery"]))
   );
   if (mistake === "ignores_restores") return copy === ownCopy;
-  const newest = mistake === "reports_one_side" ? ownCopy : pair[0];
-  const hasRecord = state[pair[0]].records.includes(pair[1]) && state[pair[1]].cause !== "restore";
-  return root === ownRoot && (copy <= newest || hasRecord || mistake === "reports_copies");
+  return root === ownRoot && (copy <= pair[0] || mistake !== "ignores_later_copies");
 }
 
 function violationOf(state: State, mistake: Mistake | undefined): string | undefined {
@@ -268,6 +331,10 @@ function fencingViolation(state: State, at: number): string | undefined {
   if (cause === "restore") return mistakes.restore_fences;
   if (state[at].cause === "restore" && fencedBy < at) return fencedByEarlier;
   if (cause === "recovery" && fencedBy <= at) return mistakes.recovery_unaddressed;
+  if (state[at].cause === "promotion" && fencedBy < at) {
+    return mistakes.unlisted_successor_obeys_all;
+  }
+  if (state[at].outlived.includes(fencedBy)) return mistakes.obeys_practice_recovery;
   const isByTrial = chain(state, fencedBy, causes).some((one) => trials.includes(one));
   return isByTrial ? stoppedByTrial : undefined;
 }
@@ -277,24 +344,19 @@ function primaryViolation(
   at: number,
   mistake: Mistake | undefined,
 ): string | undefined {
-  const { ownPast, outlived } = state[at];
+  const { ownPast, isElsewhere } = state[at];
   const expiredLinks = mistake === "expires_source"
     ? causes
     : ["promotion", ...mistake === "expires_parents_only" ? [] : ["recovery"]];
   const expired = chain(state, at, expiredLinks).slice(1);
   if (expired.some((one) => !ownPast.includes(one))) return mistakes.expires_source;
   if (ownPast.some((one) => !expired.includes(one))) return mistakes.expires_parents_only;
-  const isProduction = (one: number): boolean => one === 0 || state[one].ownPast.includes(0);
-  for (const other of state.keys()) {
-    if (other === at || state[other].status !== "writing") continue;
+  for (const [other, one] of state.entries()) {
+    if (other === at || one.status !== "writing" || one.isElsewhere || isElsewhere) continue;
     const isReported = reports(state, [at, other], mistake);
     const isReturned = reports(state, [other, at], mistake);
     if (!isReported && !isReturned) return mistakes.ignores_restores;
-    const isClaimed = outlived.includes(other) && state[at].records.includes(other) &&
-      state[other].cause !== "restore";
-    if (isClaimed && !(isReported && isReturned)) return mistakes.reports_one_side;
-    const isMereCopy = other > at && state[other].cause === "restore";
-    if (isReported && isProduction(at) && isMereCopy) return mistakes.reports_copies;
+    if (!isReported) return mistakes.ignores_later_copies;
   }
   return undefined;
 }
