@@ -29,12 +29,18 @@ export * from "./archive/damage_notices.ts";
 export * from "./archive/deletion_notices.ts";
 export { dropTimeline } from "./archive/timeline_objects.ts";
 export { expireTimelines } from "./archive/expire.ts";
-export { getPromotion, type PromotionRecord, putPromotion } from "./archive/promotion_records.ts";
+export {
+  getPromotion,
+  type PromotionRecord,
+  putPromotion,
+  takeoversOf,
+} from "./archive/promotion_records.ts";
 export {
   putStandbyPosition,
   type RegisteredStandby,
   registeredStandbys,
   registrationNames,
+  silenceMicrosMax,
 } from "./archive/standby_positions.ts";
 export { FolderStore } from "./archive/folder_store.ts";
 export { type FetchedSegment, fetchSegment } from "./archive/fetched_segment.ts";
@@ -81,6 +87,7 @@ export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { EncryptedStore } from "./archive/encrypted_store.ts";
 export { checkStore, type Duty, probeAccess } from "./archive/store_check.ts";
 export { type AsOfOptions, type LaterChanges, readArchiveAsOf } from "./archive/archive_as_of.ts";
+export * from "./archive/restore_traces.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";
 export { Lineage, predecessorOf } from "./archive/lineage.ts";
 export { checkObject, verifyArchive, verifySegment } from "./archive/verify.ts";

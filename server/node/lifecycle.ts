@@ -9,7 +9,8 @@
 export { Node } from "./node.ts";
 export { archivedKeys, planArchiveRead } from "../backup/restore/archived_keys.ts";
 export * from "../backup/restore/archived_writes.ts";
-export { restoreFolder } from "../backup/restore/restored_folder.ts";
+export { restoreFolder, traceRestore } from "../backup/restore/restored_folder.ts";
+export { untracedRestoreWarning } from "../../storage/mod.ts";
 export {
   type ArchivedConfiguration,
   readConfiguration,

@@ -31,6 +31,7 @@ const inTimeline: readonly string[] = [
 const layouts: readonly (readonly RegExp[])[] = [
   ...inTimeline.flatMap((path) => [`${timeline}/${path}`, `${timeline}/kept/${label}/${path}`]),
   `past/${timeline}[.]json`,
+  `past/${timeline}-${version}-[0-9a-z]+[.]restored`,
   `promoted/${timeline}-[0-9]+[.]json`,
   `standby/[0-9a-z]+-${version}-${timeline}-${version}-(?:held|current)`,
   "revoked/[0-9a-f]{16}",

@@ -8,12 +8,12 @@
  * | `promotion` | A switchover or a failover | `parent`, `source` |
  * | `copy` | A restore, or cloned disks | Only `source`, or `origin` and the reason `cloned` |
  *
- * A copy may be a mere trial, so it has no effect on the cluster from which it was made. A promotion and a forced
+ * A copy may be a mere trial, so it never stops the cluster from which it was made. A promotion and a forced
  * recovery are _takeovers_: they claim to replace all earlier clusters of their lineage.
  *
  * @module
  */
-import { type ListedTimeline, startOf } from "./timeline.ts";
+import type { ListedTimeline } from "./timeline.ts";
 
 /** How a timeline got its data. */
 export type LinkKind = "continuation" | "promotion" | "copy";
@@ -69,24 +69,11 @@ export class Lineage {
     return previousId !== undefined && previousId !== record.clusterId;
   }
 
-  /**
-   * Returns the timelines that must not be written at the same time as this one: all that have a predecessor in common
-   * with it, except for copies that are later than its own last copy or takeover. Of two related timelines, at least
-   * one is therefore a rival of the other.
-   */
+  /** Returns the timelines that must not be written at the same time as one: all that share a predecessor with it. */
   rivalsOf(own: ListedTimeline): ListedTimeline[] {
-    const ours = this.chain(own);
-    const takeovers = ours.filter((one) => this.isTakeover(one));
-    const claimedAt = Math.max(copiedAt(ours), ...takeovers.map(startOf));
-    return [...this.#records.values()].filter((other) => {
-      const theirs = this.chain(other);
-      return other.name !== own.name && theirs.at(-1)?.name === ours.at(-1)?.name &&
-        copiedAt(theirs) <= claimedAt;
-    });
+    const root = this.chain(own).at(-1)?.name;
+    return [...this.#records.values()].filter((other) =>
+      other.name !== own.name && this.chain(other).at(-1)?.name === root
+    );
   }
-}
-
-/** Returns the time of the last copy in a chain; 0 if it has none. */
-function copiedAt(chain: readonly ListedTimeline[]): number {
-  return Math.max(0, ...chain.filter((one) => linkKindOf(one) === "copy").map(startOf));
 }

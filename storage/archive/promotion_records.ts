@@ -37,6 +37,8 @@ export interface PromotionRecord {
   readonly writerId?: string;
   /** Set if the successor descends from a restored or cloned copy, which may be a trial. */
   readonly isFromCopy?: true;
+  /** Set by a forced recovery: the recovered node. If that still runs in the old cluster, a copy of it was recovered. */
+  readonly survivorId?: number;
 }
 
 const recordCountMax = 1_000;
@@ -61,7 +63,7 @@ export async function promotionsOf(
   store: ObjectStore,
   timeline: string,
 ): Promise<readonly PromotionRecord[]> {
-  return (await recordsOf(store, timeline)).filter(({ isIndirect }) => !isIndirect);
+  return (await takeoversOf(store, timeline)).filter(({ isIndirect }) => !isIndirect);
 }
 
 /**
@@ -76,7 +78,7 @@ export async function putPromotion(
   record: PromotionRecord,
   formerIds: readonly string[] = [],
 ): Promise<readonly PromotionRecord[]> {
-  const records = await recordsOf(store, record.timeline);
+  const records = await takeoversOf(store, record.timeline);
   const isOther = ({ successorId }: PromotionRecord): boolean =>
     successorId !== record.successorId && !formerIds.includes(successorId);
   // A cluster leaves a timeline once, and a recovery gives it a new ID. Only indirect promotions can recur.
@@ -90,7 +92,11 @@ export async function putPromotion(
   return records.filter((one) => isOther(one) && !one.isIndirect);
 }
 
-async function recordsOf(store: ObjectStore, timeline: string): Promise<PromotionRecord[]> {
+/** Returns all records of a timeline, oldest first. @throws {ArchiveError} */
+export async function takeoversOf(
+  store: ObjectStore,
+  timeline: string,
+): Promise<PromotionRecord[]> {
   const records: PromotionRecord[] = [];
   while (records.length < recordCountMax) {
     const record = await getPromotion(store, { timeline, number: records.length + 1 });

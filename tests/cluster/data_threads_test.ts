@@ -234,7 +234,10 @@ Deno.test(
       Deno.removeSync(`${first.setting.dataDirectory}/threads/2`, { recursive: true });
       await start(first);
       equal(await first.stop(), 0);
-      await run(undefined, `recover-quorum --data-dir ${second.setting.dataDirectory} --yes`);
+      await run(
+        undefined,
+        `recover-quorum --data-dir ${second.setting.dataDirectory} --yes --force`,
+      );
       const alone = new NodeProcess({ ...second.setting, arguments: threads(2) });
       cluster.nodes.push(alone);
       await start(alone);

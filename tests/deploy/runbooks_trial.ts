@@ -68,7 +68,7 @@ trial("replace a node, then lose the majority", ["curl"], async (given) => {
   await first.stop();
   words["/var/lib/ankylo"] = first.setting.dataDirectory;
   match(await run("ankylo recover-quorum --data-dir /var/lib/ankylo"), /Nothing was changed/);
-  await run("ankylo recover-quorum --data-dir /var/lib/ankylo --yes");
+  await run("ankylo recover-quorum --data-dir /var/lib/ankylo --yes --force");
   await serve(
     `ankylo serve --name node1 --data-dir /var/lib/ankylo --listen ${new URL(first.url).host}`,
   );

@@ -7,6 +7,7 @@ import type { PlantedBug } from "./mutant_runner.ts";
 
 const tests = ["tests/server/backup/fencing/succession_test.ts"];
 const takeoverTests = ["tests/server/backup/fencing/takeover_test.ts"];
+const unlistedTests = ["tests/server/backup/fencing/unlisted_test.ts"];
 
 export const successionBugs: readonly PlantedBug[] = [
   {
@@ -58,18 +59,10 @@ export const successionBugs: readonly PlantedBug[] = [
     filter: "forgotten archive",
   },
   {
-    name: "lineage: production reports a trial copy",
+    name: "lineage: a source does not report its copy",
     file: "storage/archive/lineage.ts",
-    find: "copiedAt(theirs) <= claimedAt",
-    replace: "true",
-    tests,
-    filter: "trial copy",
-  },
-  {
-    name: "lineage: a copy does not report its source",
-    file: "storage/archive/lineage.ts",
-    find: "copiedAt(theirs) <= claimedAt",
-    replace: "copiedAt(theirs) === claimedAt",
+    find: "other.name !== own.name &&",
+    replace: "other.name !== own.name && !this.isCopy(other) &&",
     tests,
     filter: "trial copy",
   },
@@ -96,5 +89,29 @@ export const successionBugs: readonly PlantedBug[] = [
     replace: "false",
     tests: takeoverTests,
     filter: "does not stop the idle original",
+  },
+  {
+    name: "takeover: an unlisted successor obeys earlier takeovers",
+    file: "server/backup/fencing/unlisted.ts",
+    find: "  }\n  return false;",
+    replace: "  }\n  return true;",
+    tests: unlistedTests,
+    filter: "fences no later one",
+  },
+  {
+    name: "takeover: an unlisted clone reads only its own records",
+    file: "server/backup/fencing/unlisted.ts",
+    find: "return isUnlistedClone ?",
+    replace: "return false ?",
+    tests: unlistedTests,
+    filter: "a clone that is unlisted",
+  },
+  {
+    name: "takeover: a practice recovery stops an original that is cut off",
+    file: "server/backup/fencing/promotion_watch.ts",
+    find: "survivorId !== undefined &&",
+    replace: "false &&",
+    tests: unlistedTests,
+    filter: "a practice recovery",
   },
 ];

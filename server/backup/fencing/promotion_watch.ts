@@ -5,8 +5,7 @@
  * its decision on that. The evidence is this process's record of checks and outages (`watch_history.ts`), or for an
  * earlier promotion the segments in the archive.
  *
- * A restored cluster that has not written to the archive also reads the records of its lineage
- * (`restore/lineage_records.ts`).
+ * A cluster that has not written to the archive also reads the records of other timelines (`unlisted.ts`).
  *
  * @module
  */
@@ -22,20 +21,15 @@ import {
 import {
   archiveOf,
   type ArchiveState,
+  clusterIdsOf,
   type FoundPromotion,
   pause,
-  timelinesOf,
 } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { abortableStore } from "../abortable_store.ts";
 import type { FencingContext } from "./fencing_record.ts";
-import {
-  adoptRecord,
-  firstStartOf,
-  isCounted,
-  lineageOf,
-  unlistedSince,
-} from "../restore/lineage_records.ts";
+import { adoptRecord, countRecords, isCounted, lineageOf } from "../restore/lineage_records.ts";
+import { followsRecord, type Unlisted, unlistedIn, watchedTimelines } from "./unlisted.ts";
 import { WatchHistory } from "./watch_history.ts";
 
 /** Dependencies of a {@linkcode PromotionWatch}. */
@@ -59,8 +53,6 @@ export interface UndecidedPromotion {
 export const checkMsMax = 3_000;
 /** The most reads that one attempt starts while none responds. */
 const readCountMax = 20;
-/** A read that began with the first start counts as part of it for this long, because the archive may be slow. */
-const firstReadMsMax = 15_000;
 const attemptCount = 3;
 const retryMs = 150;
 /** Uploads rely on a check for this long. */
@@ -78,8 +70,6 @@ export class PromotionWatch {
   #related: readonly string[] = [];
   /** The version at which this process began to watch. */
   readonly #startedAt: number;
-  /** The same time on the wall clock. */
-  readonly #startedMicros: number;
   #running: Promise<void> | undefined;
   #finding: UndecidedPromotion | undefined;
   /** By timeline, the number of the last record that a check has passed over. */
@@ -96,7 +86,6 @@ export class PromotionWatch {
     this.#store = store;
     this.#node = node;
     this.#startedAt = node.replica.versionNow;
-    this.#startedMicros = node.clock.wallMicros();
     this.#history = new WatchHistory(node.clock.monotonicMs(), node.clock.wallMicros() / 1_000);
   }
 
@@ -112,8 +101,8 @@ export class PromotionWatch {
     // A node that lags may have found the record of a timeline that the cluster has left since.
     const archive = this.#archive;
     const isOwn = isAdopted
-      ? this.#unlistedSince !== undefined
-      : archive !== undefined && timelinesOf(archive).includes(timeline);
+      ? this.#unlisted !== undefined
+      : archive !== undefined && watchedTimelines(archive).includes(timeline);
     if (!this.#ownsTimeline || !isOwn || number <= this.#decidedCount(timeline)) {
       this.#finding = undefined;
     }
@@ -125,7 +114,7 @@ export class PromotionWatch {
     return [...this.#passedNumbers].map(([timeline, number]) => ({ timeline, number }))
       .filter(({ timeline, number }) =>
         [...this.#watched, ...this.#related].includes(timeline) &&
-        number > this.#decidedCount(timeline)
+        number > (this.#node.record.state.fencing?.decidedCounts?.[timeline] ?? -1)
       );
   }
 
@@ -183,19 +172,11 @@ export class PromotionWatch {
     return archiveOf(this.#node.record.state.archives, this.target);
   }
 
-  get #unlistedSince(): number | undefined {
+  get #unlisted(): Unlisted | undefined {
     const { machine: { state }, identity, mark } = this.#node;
     // A recovered node replays the states of its former cluster.
     const isCurrent = mark.version >= 20 && state.clusterId === identity.clusterId;
-    return isCurrent ? unlistedSince(state, this.target) : undefined;
-  }
-
-  /** True while this process has only just started the cluster for the first time. */
-  get #isFirstStart(): boolean {
-    const { machine, clock } = this.#node;
-    const atMicros = firstStartOf(machine.state) ?? -Infinity;
-    return atMicros >= this.#startedMicros &&
-      Math.abs(clock.wallMicros() - atMicros) < checkMsMax * 1_000;
+    return isCurrent ? unlistedIn(state, this.target) : undefined;
   }
 
   get #ownsTimeline(): boolean {
@@ -208,7 +189,7 @@ export class PromotionWatch {
 
   async #check(): Promise<void> {
     const { clock, signal } = this.#node;
-    if (this.#archive === undefined && this.#unlistedSince === undefined) return;
+    if (this.#archive === undefined && this.#unlisted === undefined) return;
     this.#silentSinceMs = clock.monotonicMs();
     for (let attempt = 1; attempt <= attemptCount; attempt++) {
       if (attempt > 1) await pause(retryMs, { clock, signal });
@@ -266,12 +247,12 @@ export class PromotionWatch {
   /** Reads the next promotion record of each timeline. If there is none, the check counts as successful. */
   async #read(store: ObjectStore): Promise<void> {
     const { clock } = this.#node;
-    const [archive, target, since] = [this.#archive, this.target, this.#unlistedSince];
-    if ((archive ?? since) === undefined || !this.#ownsTimeline || this.finding !== undefined) {
+    const [archive, target, unlisted] = [this.#archive, this.target, this.#unlisted];
+    if ((archive ?? unlisted) === undefined || !this.#ownsTimeline || this.finding !== undefined) {
       return;
     }
-    const [elapsedMs, isFirstStart] = [stopwatch(clock), this.#isFirstStart];
-    const timelines = archive === undefined ? [] : timelinesOf(archive);
+    const elapsedMs = stopwatch(clock);
+    const timelines = archive === undefined ? [] : watchedTimelines(archive);
     // Earlier checks prove nothing about a predecessor that the cluster has only just found in the archive.
     if (!this.#history.isEmpty && timelines.slice(1).some((one) => !this.#watched.includes(one))) {
       this.#history = new WatchHistory(clock.monotonicMs(), clock.wallMicros() / 1_000);
@@ -281,16 +262,14 @@ export class PromotionWatch {
       for (let number = this.#decidedCount(timeline) + 1;; number++) {
         const record = await getPromotion(store, { timeline, number });
         if (record === undefined) break;
-        const isOpen = this.#concerns(record) &&
-          !(record.isIndirect && await this.#isCounted(store, record));
+        const isOpen = this.#concerns(record)
+          ? !(record.isIndirect && await this.#isCounted(store, record))
+          : await this.#isLaterRecovery(store, { ...record, number });
         if (isOpen) return await this.#investigate({ ...record, target, number });
         this.#pass(timeline, number);
       }
     }
-    const isFirstRead = (): boolean => isFirstStart && elapsedMs() < firstReadMsMax;
-    const adopted = since === undefined
-      ? undefined
-      : await this.#readLineage(store, { since, isFirstRead });
+    const adopted = unlisted && await this.#readLineage(store, unlisted);
     if (adopted !== undefined) return await this.#investigate(adopted);
     // An unmounted directory has no records either.
     await requireArchive(store, target, archive?.knownPast);
@@ -303,10 +282,17 @@ export class PromotionWatch {
   /** Returns the earliest record in the lineage that needs a decision. Its takeover's other records then need none. */
   async #readLineage(
     store: ObjectStore,
-    { since, isFirstRead }: { readonly since: number; readonly isFirstRead: () => boolean },
+    { since, isPromoted, lateTimeline }: Unlisted,
   ): Promise<FoundPromotion | undefined> {
-    const related = await lineageOf(store, this.#node.machine.state);
+    const { state } = this.#node.machine;
+    const related = await lineageOf(store, state);
     this.#related = related.map(({ name }) => name);
+    if (!isPromoted && related.length > 0) {
+      await this.#countOnce(store, { source: related[0].name, lateTimeline });
+    }
+    const ownIds = clusterIdsOf(state);
+    const isOwnPromotion = ({ successorId, promotedAt }: PromotionRecord): boolean =>
+      ownIds.includes(successorId) && promotedAt === state.standby?.parent?.promotedAt;
     const found = await Promise.all(related.map(async (one): Promise<FoundPromotion[]> => {
       const timeline = one.name;
       const count = Math.max(this.#decidedCount(timeline), this.#passedNumbers.get(timeline) ?? 0);
@@ -314,8 +300,11 @@ export class PromotionWatch {
         const read = await getPromotion(store, { timeline, number });
         if (read === undefined) return [];
         const record = adoptRecord(read, { ...one, since });
-        const isOpen = !isFirstRead() && record.promotedAt > since && this.#concerns(record) &&
-          !await this.#isCounted(store, read);
+        const isLater = !isPromoted
+          ? !await this.#isCounted(store, read)
+          : !ownIds.includes(read.successorId) &&
+            await followsRecord(store, { timeline, number }, isOwnPromotion);
+        const isOpen = isLater && record.promotedAt > 0 && this.#concerns(record);
         if (isOpen) return [{ ...record, target: this.target, number, isAdopted: true }];
         this.#pass(timeline, number);
       }
@@ -326,9 +315,38 @@ export class PromotionWatch {
     ).at(0);
   }
 
+  /** Passes over the records that exist, unless the restore or an earlier check has counted them. */
+  async #countOnce(
+    store: ObjectStore,
+    { source, lateTimeline }: { readonly source: string; readonly lateTimeline?: string },
+  ): Promise<void> {
+    const mark = lateTimeline ?? source;
+    const isDone = (): boolean =>
+      this.#passedNumbers.has(mark) ||
+      this.#node.record.state.fencing?.decidedCounts?.[mark] !== undefined;
+    if (isDone()) return;
+    const counts = await countRecords(store, source);
+    if (isDone()) return;
+    for (const [timeline, count] of Object.entries(counts)) this.#pass(timeline, count);
+    this.#pass(mark, 0);
+  }
+
+  /** Tells whether a record is that of a recovery which has followed this cluster's, and may not have seen its timeline. */
+  async #isLaterRecovery(
+    store: ObjectStore,
+    record: PromotionRecord & { readonly number: number },
+  ): Promise<boolean> {
+    const { clusterId } = this.#node.identity;
+    const archive = this.#archive;
+    const isUnlisted = archive?.isAhead === true || archive?.knownPast !== archive?.past;
+    return isUnlisted && record.successorId !== clusterId &&
+      this.#concerns({ ...record, writerId: undefined }) &&
+      await followsRecord(store, record, ({ successorId }) => successorId === clusterId);
+  }
+
   /** Passes over a record, and has that committed at once: a later process may judge it differently. */
   #pass(timeline: string, number: number): void {
-    if (number <= (this.#passedNumbers.get(timeline) ?? 0)) return;
+    if (number <= (this.#passedNumbers.get(timeline) ?? -1)) return;
     this.#passedNumbers.set(timeline, number);
     this.#node.onFinding();
   }
@@ -355,6 +373,14 @@ export class PromotionWatch {
     return !isDecided && !isForOther;
   }
 
+  /** Tells whether a successor has its data from a restore, or from a copy of the disk of a node that runs here. */
+  #isByCopy({ isFromCopy, survivorId }: PromotionRecord): boolean {
+    const { identity, channel } = this.#node;
+    return isFromCopy === true ||
+      (survivorId !== undefined &&
+        (survivorId === identity.nodeId || channel.isConnected(survivorId)));
+  }
+
   /** Sets {@linkcode finding} at once, which holds back writes, and completes it with the evidence. */
   async #investigate(promotion: FoundPromotion): Promise<void> {
     const { clock, signal, replica, onFinding } = this.#node;
@@ -371,7 +397,7 @@ export class PromotionWatch {
     // Counting back across a suspension dates the promotion too early, by up to this much.
     const errorMs = this.#history.uncountedMs(time.from, now.nowMs, clock.wallMicros() / 1_000);
     // A copy cannot tell a lost original from one that is cut off, so it never stops one that was running.
-    const isTrial = promotion.isFromCopy === true && this.#startedAt <= promotedAt;
+    const isTrial = this.#isByCopy(promotion) && this.#startedAt <= promotedAt;
     let keptArchiving = isTrial || this.#history.covers({ from: time.from, to: time.to + errorMs });
     try {
       const isUnreadable = promotedAt === 0;

@@ -6,16 +6,11 @@
  * @module
  */
 import { withTimeLimit } from "../../../storage/env/mod.ts";
-import {
-  jsonKind,
-  pause,
-  sourceTimeline,
-  timelinesOf,
-  untilStopped,
-} from "../../../sharding/backup/mod.ts";
+import { jsonKind, pause, sourceTimeline, untilStopped } from "../../../sharding/backup/mod.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import type { ArchiveWatches } from "./archive_watches.ts";
 import { checkMsMax, type PromotionWatch } from "./promotion_watch.ts";
+import { watchedTimelines } from "./unlisted.ts";
 
 /** Dependencies of a {@linkcode StartupCheck}. */
 export interface StartupCheckConfig extends FencingContext {
@@ -76,7 +71,7 @@ export class StartupCheck {
   /** The state that determines which promotion records a check reads. */
   get #basis(): string {
     const { state: { archives, fencing }, role } = this.#config.record;
-    const timelines = archives.map((archive) => [archive.target, timelinesOf(archive)]);
+    const timelines = archives.map((archive) => [archive.target, watchedTimelines(archive)]);
     return JSON.stringify([timelines, fencing?.decidedCounts, role.ownsTimeline]);
   }
 

@@ -35,6 +35,7 @@ import { writtenEnd } from "../standby/timeline_end.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import { checkMsMax } from "./promotion_watch.ts";
 import { type OtherPrimary, SplitBrainWatch } from "./split_brain_watch.ts";
+import { watchedTimelines } from "./unlisted.ts";
 
 /** An attempt to record a forced recovery. It stands for as long as the cluster is known to write the same timeline. */
 interface RecoveryAttempt {
@@ -243,8 +244,8 @@ export class Succession {
     const failover = state.fencing?.failover;
     const isCurrent = failover !== undefined && role.ownsTimeline &&
       (failover.isAdopted
-        ? state.standby === undefined
-        : state.archives.flatMap(timelinesOf).includes(failover.timeline));
+        ? failover.promotedAt > (state.standby?.parent?.promotedAt ?? 0)
+        : state.archives.flatMap(watchedTimelines).includes(failover.timeline));
     return isCurrent ? failover : undefined;
   }
 
@@ -332,6 +333,7 @@ export class Succession {
     await fenceRelatives(store, {
       takeover: { kind: "recovery", timeline: replaced.name, version: 0, at, now, successorId },
       ...{ announcement: this.#announcement, formerIds: [] },
+      survivor: { clusterId: replaced.clusterId, nodeId: state.members.at(0)?.nodeId },
     });
   }
 

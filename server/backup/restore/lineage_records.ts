@@ -1,25 +1,25 @@
 /**
- * Finds the takeovers that concern a restored cluster while an archive has no record of its timeline. No takeover can
+ * Finds the takeovers that concern a restored or promoted cluster while an archive has no record of its timeline. No takeover can
  * address such a cluster, so it reads the promotion records of its whole lineage.
  * `tests/models/fencing/succession.ts` has the model.
  *
- * A takeover that precedes the cluster's first start does not concern it. The restore counts the records that exist,
- * and so does the first start. Clocks decide only on a record that neither has seen.
+ * A takeover that precedes a restore does not concern its cluster, so the restore counts the records that exist. In
+ * an archive that the restore has not read, the cluster counts them at its first check.
  *
  * @module
  */
 import {
-  creationSecondOf,
   getPromotion,
   getTimelineRecord,
   Lineage,
   type ListedTimeline,
   type ObjectStore,
   type PromotionRecord,
+  startOf,
+  takeoversOf,
   timelineNames,
 } from "../../../storage/mod.ts";
 import {
-  archiveOf,
   clusterIdsOf,
   type MetaState,
   sourceTimeline,
@@ -38,25 +38,7 @@ export interface RelatedTimeline {
 /** Each costs a request per check, and an entry in the cluster's `decidedCounts`. */
 const timelineCountMax = 32;
 
-/**
- * Returns the time from which takeovers concern a restored cluster that has not written to an archive. Returns undefined
- * for any other cluster.
- */
-export function unlistedSince(state: MetaState, target: string): number | undefined {
-  const archive = archiveOf(state.archives, target);
-  const isRestored = state.standby === undefined && sourceTimeline(state) !== undefined;
-  if (!isRestored || archive?.knownPast !== undefined) return undefined;
-  if (state.archives.every(({ knownPast }) => knownPast === undefined)) return firstStartOf(state);
-  // A cluster that archives elsewhere may have got this archive long after its first start.
-  return archive && creationSecondOf(timelinesOf(archive).at(-1) ?? archive.past);
-}
-
-/** Returns the time at which a cluster first started, if that is still known. */
-export function firstStartOf({ events }: MetaState): number | undefined {
-  return events.find(({ kind }) => kind === "created")?.atMicros;
-}
-
-/** Returns the lineage of a restored cluster; nothing if the archive has a timeline of its own. @throws {ArchiveError} */
+/** Returns the lineage of a cluster, its source first; nothing if the archive has a timeline of its own. @throws {ArchiveError} */
 export async function lineageOf(
   store: ObjectStore,
   state: MetaState,
@@ -66,23 +48,30 @@ export async function lineageOf(
   const sources = [sourceTimeline(state) ?? [], handedOver].flat();
   const records = await readRecords(store, sources);
   const ownIds = clusterIdsOf(state);
-  if (records.some(({ clusterId = "" }) => ownIds.includes(clusterId))) return [];
+  // A former primary that is promoted again has earlier timelines.
+  const promotedAt = state.standby?.parent?.promotedAt ?? 0;
+  const isOwn = (record: ListedTimeline): boolean =>
+    ownIds.includes(record.clusterId ?? "") && startOf(record) >= promotedAt;
+  if (records.some(isOwn)) return [];
   const source = sources.find((one) => records.some(({ name }) => name === one)) ?? sources[0];
   return relatedTo(source, records);
 }
 
-/** Returns the number of promotion records of each timeline in a lineage that has any. @throws {ArchiveError} */
+/**
+ * Returns the number of promotion records of each timeline in a lineage that has any. The source comes last, and is
+ * included even without records, which shows that they were counted.
+ *
+ * @throws {ArchiveError}
+ */
 export async function countRecords(
   store: ObjectStore,
   source: string,
 ): Promise<Record<string, number>> {
-  const related = relatedTo(source, await readRecords(store, [source]));
-  const counts = await Promise.all(related.map(async ({ name: timeline }) => {
-    let count = 0;
-    while (await getPromotion(store, { timeline, number: count + 1 }) !== undefined) count++;
-    return [timeline, count] as const;
-  }));
-  return Object.fromEntries(counts.filter(([, count]) => count > 0));
+  const related = relatedTo(source, await readRecords(store, [source])).reverse();
+  const counts = await Promise.all(
+    related.map(async ({ name }) => [name, (await takeoversOf(store, name)).length] as const),
+  );
+  return Object.fromEntries(counts.filter(([name, count]) => count > 0 || name === source));
 }
 
 /**
@@ -97,7 +86,9 @@ export async function isCounted(
   { successorId, promotedAt, writerId }: PromotionRecord,
   { state, counts }: { readonly state: MetaState; readonly counts: ReadonlyMap<string, number> },
 ): Promise<boolean> {
-  if (promotedAt === 0 || state.standby !== undefined || sourceTimeline(state) === undefined) {
+  if (
+    promotedAt === 0 || state.standby?.parent !== undefined || sourceTimeline(state) === undefined
+  ) {
     return false;
   }
   // A recovered cluster passes over the records for its former IDs, although their takeover may concern it.
@@ -114,12 +105,12 @@ export async function isCounted(
   );
 }
 
-/** Returns what the record of a related timeline means for a cluster that has been unlisted since a time. */
+/** Returns what the record of a related timeline means for a cluster whose own writes begin after a version. */
 export function adoptRecord(
   record: PromotionRecord,
   { isSource, isBeyondCopy, since }: RelatedTimeline & { readonly since: number },
 ): PromotionRecord {
-  const { writerId: _, ...unaddressed } = record;
+  const { writerId: _writerId, survivorId: _survivorId, ...unaddressed } = record;
   return {
     ...unaddressed,
     version: isSource ? Math.min(record.version, since) : 0,

@@ -23,12 +23,14 @@ import {
   type Catalog,
   checkReached,
   type Horizons,
+  ignoreArchiveError,
   indexedKeyOf,
   indexSpace,
   newestEndOf,
   type ObjectStore,
   openScratch,
   planRoute,
+  putRestoreTrace,
   removeFolderSync,
   type RetentionRule,
   segmentsIn,
@@ -91,6 +93,8 @@ export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirecto
   readonly sharesDiskWithNode?: boolean;
   /** The fraction of the thread's time that the restore may use; all of it by default. */
   readonly threadShare?: number;
+  /** Set if the store shows an earlier state of the archive, which may lack the records of some takeovers. */
+  readonly isOutdated?: boolean;
   /** After the download, receives the bytes merged into the new trees since the last call. */
   onMerged?(sizeBytes: number): void;
 }
@@ -158,6 +162,16 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   return report;
 }
 
+/** Makes a restored cluster known in its source archive, so that a takeover can name it. Returns false if that fails. */
+export async function traceRestore(
+  store: ObjectStore,
+  folder: string,
+  { clusterId, abandoned: { after, before } }: RestoreReport,
+): Promise<boolean> {
+  const trace = { timeline: timelineOf(folder), clusterId, at: before };
+  return await putRestoreTrace(store, trace, after).then(() => true, ignoreArchiveError) ?? false;
+}
+
 /** Builds the tree of each shard. Here, `request.prefix` is a tree key. */
 async function restoreShards(
   request: RestoreRequest,
@@ -215,7 +229,7 @@ async function createCluster(
   const groupIds = dataGroupIds({ role: "data", ...layout });
   // `sourceTimeline` parses this text.
   const reason = `from a restore to ${new Date(to / 1_000).toISOString()} of timeline ${folder}`;
-  const decidedCounts = await earlierTakeovers(request);
+  const decidedCounts = request.isOutdated ? {} : await earlierTakeovers(request);
   await MetaMachine.begin(
     { disk, directory: groupDirectory(dataDirectory, metaGroupId), clock },
     {

@@ -5,17 +5,20 @@
  */
 import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/mod.ts";
+import { clusterIdsOf } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { timeOf } from "../archive_event.ts";
 import { findRelatives, type Relative } from "./relatives.ts";
 import { readLastSnapshot } from "../policy/archived_policy.ts";
 import { idleSilenceMs } from "./primary_watch.ts";
 import type { StandbyNode } from "./standby_node.ts";
+import { findUnlisted, type UnlistedCluster } from "./unlisted_clusters.ts";
 
 /** A cluster that may accept writes after a takeover. */
 export interface UnfencedCluster {
+  /** For an unlisted cluster, the timeline from which it was made. */
   readonly timeline: string;
-  readonly reason: "running" | "ran_beside" | "old_release" | "unrecordable";
+  readonly reason: "running" | "ran_beside" | "old_release" | "unrecordable" | "unlisted";
   /** A sentence for the operator. */
   readonly detail: string;
 }
@@ -35,14 +38,23 @@ export interface SurveyedRelative extends Relative {
   readonly mayRun: boolean;
 }
 
+/** The other clusters of a lineage. */
+export interface Survey {
+  readonly relatives: readonly SurveyedRelative[];
+  readonly unlisted: readonly UnlistedCluster[];
+}
+
+export const emptySurvey: Survey = { relatives: [], unlisted: [] };
+
 /** The plan of a promotion that replaces no cluster, or cannot read the archive. */
 export const noFencing: FencingPlan = { fenced: [], unfenced: [] };
 
 /** Finds the relatives that a promotion would have now. @throws {ArchiveError} */
 export function surveyRelatives(
-  { config: { clock, control, identity }, replay }: Pick<StandbyNode, "config" | "replay">,
+  { config, replay, position }: Pick<StandbyNode, "config" | "replay" | "position">,
   { store, limitMs }: { readonly store: ObjectStore; readonly limitMs: number },
-): Promise<readonly SurveyedRelative[]> {
+): Promise<Survey> {
+  const { clock, control, identity, machine } = config;
   const timed = withCallTimeout(store, clock);
   const timeline = replay?.past ?? "";
   const now = control.nowMicros();
@@ -67,7 +79,14 @@ export function surveyRelatives(
   };
   const failure = (): ArchiveError =>
     new ArchiveError("store_unavailable", "The timelines could not be listed in time");
-  return withTimeLimit(survey(), { clock, limitMs, failure });
+  const ownIds = clusterIdsOf(machine.state);
+  const both = survey().then(async (relatives) => {
+    // A delayed standby is behind the end of its timeline.
+    const followed = relatives.find(({ record }) => record.name === timeline);
+    const end = Math.max(position, followed?.end ?? 0);
+    return { relatives, unlisted: await findUnlisted(timed, { timeline, end, ownIds }) };
+  });
+  return withTimeLimit(both, { clock, limitMs, failure });
 }
 
 /**
@@ -77,7 +96,7 @@ export function surveyRelatives(
  * @param facts.areSilent True if the relatives that may run were probed, and have not answered.
  */
 export function planFencing(
-  relatives: readonly SurveyedRelative[],
+  { relatives, unlisted }: Survey,
   facts: { readonly followed: string; readonly canRecord: boolean; readonly areSilent: boolean },
 ): FencingPlan {
   const fenced: string[] = [];
@@ -99,5 +118,19 @@ export function planFencing(
       add("old_release", "it may run a release before 0.4.0");
     }
   }
+  for (const { timeline, clusterId, at, url } of unlisted.filter(({ isTrial }) => !isTrial)) {
+    const origin = url === undefined ? ", which was restored" : ` at ${url}, which took over`;
+    const detail = `the cluster ${clusterId}${origin} from timeline ${timeline} at ` +
+      `${timeOf(at)}, may not be fenced, because it has not written to this archive`;
+    unfenced.push({ timeline, reason: "unlisted", detail });
+  }
   return { fenced, unfenced };
+}
+
+/** Names the trial copies without a timeline. They need no `--force`, which would also accept the loss of data. */
+export function describeTrials({ unlisted }: Survey): string[] {
+  return unlisted.filter(({ isTrial }) => isTrial).map(({ clusterId, at }) =>
+    `the copy ${clusterId}, which was restored beside the running primary at ${timeOf(at)}, is ` +
+    "fenced only if it uses this archive"
+  );
 }

@@ -71,9 +71,8 @@ export function describeFencing({ fenced, unfenced }: FencingPlan, followed: str
       `it fences the clusters of the related timelines ${others.join(", ")}, if they are down now`,
     );
   }
-  const limit =
-    "; a cluster that has not written to this archive is unknown, and is fenced only if it is a " +
-    "restored copy that has already started and reads this archive later";
+  const limit = "; it does not know of a copy that has left no trace in this archive, such as a " +
+    "restore with read-only access";
   if (effects.length > 0) effects[effects.length - 1] += limit;
   return { effects, warnings: unfenced.map(({ detail }) => detail) };
 }

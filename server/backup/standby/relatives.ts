@@ -104,9 +104,11 @@ export async function findRelatives(store: ObjectStore, takeover: Takeover): Pro
  */
 export async function fenceRelatives(
   store: ObjectStore,
-  { takeover, announcement, formerIds }: {
+  { takeover, announcement, survivor, formerIds }: {
     readonly takeover: Takeover;
     readonly announcement: Pick<PromotionRecord, "successor" | "recordedAt" | "switchoverId">;
+    /** The node of a recovery, and the cluster in which it had that ID. */
+    readonly survivor?: { readonly clusterId?: string; readonly nodeId?: number };
     readonly formerIds: readonly string[] | undefined;
   },
 ): Promise<void> {
@@ -121,6 +123,7 @@ export async function fenceRelatives(
         ...{ timeline: name, version: sharedThrough, promotedAt, successorId, ...announcement },
         isIndirect: true,
         ...kind === "recovery" && { writerId: clusterId ?? "" },
+        ...survivor && survivor.clusterId === clusterId && { survivorId: survivor.nodeId },
         ...isBeyondCopy && { isFromCopy: true },
       }, formerIds)
     ),

@@ -7,7 +7,12 @@
  *
  * @module
  */
-import type { TimelineParent } from "../../../storage/mod.ts";
+import {
+  ignoreArchiveError,
+  putRestoreTrace,
+  type TimelineParent,
+  untracedRestoreWarning,
+} from "../../../storage/mod.ts";
 import { endText, type NewTimeline, type StandbyState } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { newTimelineName } from "../archiving/log_shipping.ts";
@@ -44,10 +49,23 @@ export async function storeReplayEnd(
     warnings.push(...await node.config.succession.announce(parent));
     timeline = await prepareTimeline(context, parent);
   }
+  if (until !== undefined) warnings.push(...await traceRestore(context, standby, position));
   const reason = endText("the cluster no longer follows an archive", warnings);
   const notRestored = [...lost, ...omitted];
   const change = { step: "end", reason, notRestored, timeline } as const;
   await node.commit({ kind: "standby", change }, signal);
+}
+
+/** Makes a restored cluster known in its source archive. Returns a warning if that fails. */
+async function traceRestore(
+  { node: { config: { identity: { clusterId }, replica } }, archive, clock }: ReplayContext,
+  { past: timeline }: StandbyState,
+  position: number,
+): Promise<readonly string[]> {
+  const trace = { timeline, clusterId, at: replica.versionNow };
+  const store = withCallTimeout(archive, clock);
+  return await putRestoreTrace(store, trace, position).then(() => [], ignoreArchiveError) ??
+    [untracedRestoreWarning];
 }
 
 /** Describes the writes that were archived after the last check of a promotion which was to lose nothing. */

@@ -21,10 +21,12 @@ import {
 import { withCallTimeout } from "../abortable_store.ts";
 import { versionOfWallTime } from "../restore/archived_offsets.ts";
 import {
+  describeTrials,
+  emptySurvey,
   type FencingPlan,
   noFencing,
   planFencing,
-  type SurveyedRelative,
+  type Survey,
   surveyRelatives,
 } from "./fencing_plan.ts";
 import { type Assessment, assessPromotion, refusalOf } from "./promotion_check.ts";
@@ -174,7 +176,7 @@ async function checkPromotion(
   const [assessment, archives, relatives] = await Promise.all([
     assessing,
     replacesPrimary ? describeArchives(node) : undefined,
-    replacesPrimary ? surveyRelatives(node, { store, limitMs }).catch(asResult) : [],
+    replacesPrimary ? surveyRelatives(node, { store, limitMs }).catch(asResult) : emptySurvey,
   ]);
   const { archiveEnd, losses, skipped } = assessment;
   const leftBehind = [...losses.map(({ reason }) => reason), ...skipped];
@@ -184,7 +186,7 @@ async function checkPromotion(
   const plan = { ...assessment, ...noNotices, position, target, leftBehind, refusal, fencing };
   const isImpossible = refusalOf(assessment, { replayed, target, isForced: true }) !== undefined;
   if (archives === undefined || isImpossible) return plan;
-  const known = relatives instanceof ArchiveError ? [] : relatives;
+  const known = relatives instanceof ArchiveError ? emptySurvey : relatives;
   const check = { replayed: { past: standby.past, position }, startMs, others: recentEnds(known) };
   const found = isForced || archiveEnd === undefined
     ? undefined
@@ -200,7 +202,7 @@ async function checkPromotion(
     ...plan,
     fencing: planned,
     effects: [...notices.effects, ...archives.effects],
-    warnings: [...doubts, ...archives.warnings],
+    warnings: [...doubts, ...describeTrials(known), ...archives.warnings],
     silentAt: typeof found === "number" ? found : undefined,
     refusal: combined([
       typeof found === "object" ? found : undefined,
@@ -211,7 +213,7 @@ async function checkPromotion(
 }
 
 /** Returns the ends of the relatives that a probe must show to be silent. */
-function recentEnds(relatives: readonly SurveyedRelative[]): TimelinePosition[] {
+function recentEnds({ relatives }: Survey): TimelinePosition[] {
   return relatives.filter(({ mayRun, isSpared }) => mayRun && !isSpared)
     .map(({ record, end }) => ({ past: record.name, position: end }));
 }

@@ -27,7 +27,13 @@ import {
   type WriteFence,
 } from "../../../sharding/backup/mod.ts";
 import type { ArchiveAdmin } from "../archiving/archives.ts";
-import { planFencing, type SurveyedRelative, surveyRelatives } from "../standby/fencing_plan.ts";
+import {
+  describeTrials,
+  emptySurvey,
+  planFencing,
+  type Survey,
+  surveyRelatives,
+} from "../standby/fencing_plan.ts";
 import { catchUp } from "../standby/shard_imports.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 import { withCallTimeout } from "../abortable_store.ts";
@@ -205,25 +211,32 @@ export class Switchover implements SwitchoverPeer {
     const { readiness, hasOwnArchive } = this.#config;
     const [{ canArchive, canFence, failures, warnings }, relatives] = await Promise.all([
       readiness.check({ ...options, follow }),
-      follow === undefined ? this.#otherRelatives(options) : [],
+      follow === undefined ? this.#otherRelatives(options) : emptySurvey,
     ]);
     const facts = { followed: "", canRecord: canFence, areSilent: false };
     const unfenced = typeof relatives === "string"
       ? [`it is unknown which other clusters are fenced (${relatives})`]
       : planFencing(relatives, facts).unfenced.map(({ detail }) => detail);
-    if (canArchive || !hasOwnArchive) return { failures, warnings, unfenced };
+    const trials = typeof relatives === "string" ? [] : describeTrials(relatives);
+    if (canArchive || !hasOwnArchive) {
+      return { failures, warnings: [...warnings, ...trials], unfenced };
+    }
     throw new SwitchoverError("cannot_archive", `Permissions are missing: ${failures.join(". ")}`);
   }
 
   /** Returns the standby's relatives other than its primary, or the reason why they are unknown. */
-  async #otherRelatives({ deadlineMs }: Deadline): Promise<readonly SurveyedRelative[] | string> {
+  async #otherRelatives({ deadlineMs }: Deadline): Promise<Survey | string> {
     const replay = replayOf(this.#state);
-    if (replay === undefined) return [];
+    if (replay === undefined) return emptySurvey;
     const limitMs = Math.max(0, deadlineMs - answerMsMax - this.#config.clock.monotonicMs());
     const request = { store: this.#node.storeOf(replay.from), limitMs };
     try {
-      const relatives = await surveyRelatives(this.#node, request);
-      return relatives.filter(({ record }) => record.name !== replay.past);
+      const { relatives, unlisted } = await surveyRelatives(this.#node, request);
+      return {
+        relatives: relatives.filter(({ record }) => record.name !== replay.past),
+        // The primary is running, even if it has been idle since a restore.
+        unlisted: unlisted.map((one) => ({ ...one, isTrial: one.url === undefined })),
+      };
     } catch (error) {
       if (error instanceof ArchiveError) return error.message;
       throw error;

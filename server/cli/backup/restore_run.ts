@@ -7,6 +7,8 @@ import {
   type ArchivedConfiguration,
   readConfiguration,
   restoreFolder,
+  traceRestore,
+  untracedRestoreWarning,
 } from "../../node/lifecycle.ts";
 import { ArchiveError, pausedRuleWarning } from "../../node/mod.ts";
 import { SeededRandom, seedFromHost, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
@@ -115,6 +117,7 @@ async function restoreInto(
   using progress = new Progress(io, { unit: "bytes" });
   using phases = new DisposableStack();
   let merging: Progress | undefined;
+  const isOutdated = options.archiveAsOf !== undefined;
   const report = await restoreFolder({
     store: archive.store,
     folder: moment.past.folder,
@@ -124,6 +127,7 @@ async function restoreInto(
     layout: { shardCount: options.shards },
     renewsTtl: options.renewTtl,
     configuration: options.configuration,
+    isOutdated,
     disk: diskOf(io, options),
     clock: new SystemClock(),
     random: new SeededRandom(seedFromHost()),
@@ -139,6 +143,8 @@ async function restoreInto(
   });
   progress.stop();
   merging?.stop();
+  const isTraced = !isOutdated && await traceRestore(archive.store, moment.past.folder, report);
+  if (!isTraced) io.writeError(`note: ${untracedRestoreWarning}\n`);
   warnOfOwner(io, givenPath(io, options.dataDir));
   for (const what of report.leftOut) io.writeError(`skipped: ${what}\n`);
   if (report.leasedCount > 0) io.writeError(`${leasedText(report.leasedCount)}\n`);

@@ -28,7 +28,10 @@ export function defineRecoverQuorum(command: Command, io: CliIo): void {
       "data directory of the surviving node, which must be stopped",
     )
     .option("--yes", "perform the recovery; without this flag the command is a dry run")
-    .option("--force", "proceed even if the node was receiving new shards, which may be lost");
+    .option(
+      "--force",
+      "proceed even if no archive can fence the lost members, or the node was receiving new shards, which may be lost",
+    );
   withOutput(withKeys(command));
   withExamples(command, [
     "recover-quorum --data-dir ./data-cluster/node1",
@@ -49,6 +52,7 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
     dataDirectory: givenPath(io, options.dataDir),
     isConfirmed: options.yes === true,
     isForced: options.force === true,
+    mustFence: options.force !== true,
   };
   // Opening the log would repair its end.
   const disk = request.isConfirmed ? request.disk : new CheckDisk(request.disk);
@@ -93,17 +97,24 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
 }
 
 /** The command does not open the archive, so it can state only the conditions of a fence. */
-function fencingNotice({ lostMembers, fencingArchives, lackingGroupIds }: RecoverReport): string {
-  if (lostMembers.length === 0 || lackingGroupIds.length > 0) return "";
-  const members = lostMembers.join(", ");
-  if (fencingArchives.length === 0) {
-    return `Not fenced: ${members}. This node knows of no archive, so they accept writes again ` +
-      "if a majority of them returns. Keep them switched off.\n";
+function fencingNotice(report: RecoverReport): string {
+  const { lostMembers, unfencedMembers, fencingArchives, lackingGroupIds, newClusterId } = report;
+  if (lackingGroupIds.length > 0) return "";
+  if (unfencedMembers.length > 0) {
+    return `Not fenced: ${unfencedMembers.join(", ")}. This node knows of no archive, so they ` +
+      "accept writes again if a majority of them returns. Keep them switched off" +
+      `${newClusterId === undefined ? ", and add --force" : ""}.\n`;
   }
-  return `Not fenced yet: ${members}. Keep them switched off until this node runs with --archive ` +
-    `${fencingArchives.join(" or ")}, and \`ankylo status\` shows no failure of the job fencing. ` +
+  if (fencingArchives.length === 0) return "";
+  const archives = fencingArchives.join(" or ");
+  const takeover = `With --archive ${archives}, this node takes over: it fences the old cluster ` +
+    "if that is down. To practice on a copy of a directory, give it another archive. This command " +
+    "does not read the archive, and so does not know of restored copies or promoted standbys.\n";
+  if (lostMembers.length === 0) return takeover;
+  return `Not fenced yet: ${lostMembers.join(", ")}. Keep them switched off until this node runs ` +
+    `with --archive ${archives}, and \`ankylo status\` shows no failure of the job fencing. ` +
     "They then refuse writes whenever they can read that archive, unless their majority has run " +
-    "since this node's first start.\n";
+    `since this node's first start.\n${takeover}`;
 }
 
 function advice({ newClusterId, groups, lackingGroupIds: { length } }: RecoverReport): string {

@@ -98,7 +98,7 @@ export const checkSchema = objectSchema("PromotionCheck", {
     unfenced: described(
       listSchema(objectSchema("UnfencedCluster", {
         timeline: "string",
-        reason: described("string", "running, ran_beside, old_release or unrecordable"),
+        reason: described("string", "running, ran_beside, old_release, unrecordable or unlisted"),
         detail: "string",
       })),
       "Clusters that may accept writes afterwards; any of them requires `force`",

@@ -64,6 +64,7 @@ import {
   readIdentity,
   writeText,
 } from "../directory/identity.ts";
+import { roleOf } from "../state/cluster_role.ts";
 import type { MemberRole } from "../state/member.ts";
 import { readMetaFile } from "../directory/meta_machine.ts";
 import { emptyMetaState, memberOfId } from "../state/meta_state.ts";
@@ -77,6 +78,8 @@ export interface RecoverRequest extends HostedFolder {
   readonly isConfirmed: boolean;
   /** Set to go on though the folder may lose its `newGroupIds`. */
   readonly isForced?: boolean;
+  /** Set to refuse a recovery that leaves `unfencedMembers`. */
+  readonly mustFence?: boolean;
 }
 
 /** The position of a group's log. */
@@ -101,6 +104,8 @@ export interface RecoverReport {
   readonly lostMembers: readonly string[];
   /** The archives through which the recovered node fences them when it starts. Empty if none is known. */
   readonly fencingArchives: readonly string[];
+  /** The lost members that may accept writes again, because no archive can fence them. */
+  readonly unfencedMembers: readonly string[];
   readonly groups: readonly GroupStand[];
   /** Groups of new shards that are whole here, and did not serve here yet. */
   readonly newGroupIds: readonly number[];
@@ -180,8 +185,10 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   )
     .map(({ name }) => name);
   const fencingArchives = state.archives.map(({ target }) => target).sort();
+  const isHarmless = fencingArchives.length > 0 || roleOf(state).replays;
+  const unfencedMembers = isHarmless ? [] : lostMembers;
   const report = {
-    ...{ nodeName, nodeId, clusterId, lostMembers, fencingArchives },
+    ...{ nodeName, nodeId, clusterId, lostMembers, fencingArchives, unfencedMembers },
     ...{ groups, newGroupIds, lackingGroupIds },
   };
   if (!isConfirmed) return { ...report, newClusterId: undefined };
@@ -199,6 +206,14 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
       `Cannot recover ${dataDirectory}: it was still receiving the new shards ` +
         `${newGroupIds.map(shardIdOf).join(", ")}, and may lose writes to them; use ` +
         "another survivor, restore from an archive, or force the recovery",
+    );
+  }
+  if (unfencedMembers.length > 0 && request.mustFence === true) {
+    throw new StorageError(
+      "io",
+      `Cannot recover ${dataDirectory}: it knows of no archive through which to fence ` +
+        `${unfencedMembers.join(", ")}, so two clusters could accept writes; make sure that ` +
+        "they stay switched off, and use --force",
     );
   }
   const newClusterId = random.bytes(clusterIdSizeBytes).toHex();

@@ -19,7 +19,7 @@ export interface FoundPromotion extends PromotionRecord {
   readonly target: string;
   readonly number: number;
   /**
-   * Set if `timeline` is that of a related cluster, because this one was restored and had not written to the archive.
+   * Set if `timeline` is that of a related cluster, because this one had not written to the archive.
    * Known since version 20.
    */
   readonly isAdopted?: true;
@@ -37,7 +37,7 @@ export interface Failover extends FoundPromotion {
 /** Plain data, stored and sent as JSON. */
 export interface FencingState {
   readonly failover?: Failover;
-  /** By timeline, the number of records that have a decision, or that preceded the restore. */
+  /** By timeline, the number of records that have a decision, or that preceded this cluster. */
   readonly decidedCounts?: Readonly<Record<string, number>>;
   /** IDs of other clusters that an operator runs as primaries on purpose. */
   readonly dismissedIds?: readonly string[];
@@ -50,7 +50,7 @@ export type FencingChange =
     readonly promotion: FoundPromotion;
     readonly outcome: Failover["outcome"];
   }
-  /** Passes over the records up to a number, which do not concern this cluster. Known since version 20. */
+  /** Passes over the records up to a number, which may be 0. They do not concern this cluster. Known since version 20. */
   | { readonly step: "pass" } & Pick<FoundPromotion, "timeline" | "number">
   | { readonly step: "override" } & Pick<FoundPromotion, "timeline" | "number">
   | { readonly step: "settle" } & Pick<Failover, "fenceId" | "outcome">
@@ -91,7 +91,7 @@ export function withFencing(
       };
     }
     case "pass":
-      if (change.number <= (decidedCounts[change.timeline] ?? 0)) return { fencing };
+      if (change.number <= (decidedCounts[change.timeline] ?? -1)) return { fencing };
       return { fencing: { ...fencing, decidedCounts: countsWith(change) } };
     case "override": {
       const isCurrent = failover?.timeline === change.timeline && failover.number === change.number;

@@ -182,7 +182,10 @@ function changeFencing(
     const { timeline, target, isAdopted } = change.promotion;
     // The record may be that of this cluster's own switchover.
     const isOwn = isAdopted
-      ? !state.archives.some((one) => one.target === target && one.knownPast !== undefined)
+      ? !state.archives.some((one) =>
+        one.target === target && one.knownPast !== undefined &&
+        one.knownPast !== state.standby?.parent?.timeline
+      )
       : state.archives.some(({ past, began }) =>
         [past, began.origin, ...began.earlier ?? []].includes(timeline)
       );

@@ -42,7 +42,8 @@ Deno.test("after a restore or a promotion, the holders of the restored state can
     await errorOf(standby.root.http("GET /v1/kv?consistency=eventual")) === undefined
   );
   await primary.stop();
-  await standby.root.cli(["promote-standby"]);
+  // The primary may have archived nothing since the restore, which then counts as its replacement.
+  await standby.root.cli(["promote-standby", "--force"]);
   deepEqual(await areHeld(standby, checks), [false, true, true]);
 });
 

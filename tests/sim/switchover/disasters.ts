@@ -2,12 +2,13 @@
  * A random chain of forced recoveries, lost disks, restores and failovers, which continues the history of a run.
  *
  * Each new primary must have the data and the recovery window, and must report no cluster that has stopped. A cluster
- * that returns is fenced after a promotion or a forced recovery, and is otherwise reported. No cluster reports its copy.
+ * that returns is fenced after a promotion or a forced recovery, and is otherwise reported. A copy and its source
+ * report each other.
  *
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { exported, isFenced, promote } from "../../server/backup/fencing/failover.ts";
+import { exported, isFenced, promote, reportsRival } from "../../server/backup/fencing/failover.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
 import { drawOne } from "../configuration/configuration.ts";
 import { DiskImage } from "../disk/disk_image.ts";
@@ -62,6 +63,7 @@ const disasters: Readonly<Record<string, Disaster>> = {
     const copy = await restore(stage.sites, timeline);
     await checkCopy(stage, copy, timeline);
     stop(copy);
+    await stage.sites.until(() => !reportsRival(stage.primary), 240_000);
     return stage.primary;
   },
 
@@ -169,17 +171,14 @@ async function checkSuccessor({ sites }: Stage, site: Site): Promise<string> {
   return timeline;
 }
 
-/** Checks that a copy reports the running primary, which is not affected. */
+/** Checks that a copy and the running primary report each other, and that the primary goes on. */
 async function checkCopy({ sites, primary }: Stage, copy: Site, source: string): Promise<void> {
   const timeline = await settledTimeline(sites, copy);
   await sites.until(async () => {
     await sites.clock.sleep(2_000);
     await put(primary, "beside a copy");
-    return reports(copy, source);
+    return reports(copy, source) && reports(primary, timeline);
   });
-  // This makes the node survey the archive now.
-  const ids = await primary.insist(({ fencing }) => fencing.succession.reportedIds());
-  ok(!reports(primary, timeline), `The primary reports its copy among ${ids}`);
 }
 
 function reports({ members }: Site, timeline: string): boolean {

@@ -6,11 +6,11 @@
 import { ok } from "node:assert/strict";
 import { readConfiguration } from "../../../server/backup/restore/archived_configuration.ts";
 import { RecoveryTargets } from "../../../server/backup/restore/recovery_target.ts";
-import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
+import { restoreFolder, traceRestore } from "../../../server/backup/restore/restored_folder.ts";
 import { recoverQuorum } from "../../../sharding/cluster/bootstrap/recover_quorum.ts";
 import { readIdentity, writeIdentity } from "../../../sharding/cluster/directory/identity.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
-import { withSelectedLogs } from "../../../storage/mod.ts";
+import { ArchiveError, withSelectedLogs } from "../../../storage/mod.ts";
 import { DiskImage } from "../disk/disk_image.ts";
 import { SimDisk } from "../disk/sim_disk.ts";
 import { dataDirectory } from "../node/single_node.ts";
@@ -21,16 +21,28 @@ export function stop(site: Site): void {
   for (const name of site.names) site.kill(name);
 }
 
+/** A hook that fails all uploads of a cluster except for promotion records, so that it gets no timeline. */
+export function onlyRecords(method: string, name: string): Promise<void> {
+  return method === "put" && !/^(promoted|standby)\//.test(name)
+    ? Promise.reject(new ArchiveError("store_unavailable", "Cut"))
+    : Promise.resolve();
+}
+
 /** Stops a cluster, and recovers a copy of one node's disk. The old cluster can therefore return. */
 export async function recover(
   sites: Sites,
   lost: Site,
-  { survivor = lost.names[0], ...options }: SiteOptions & { readonly survivor?: string } = {},
+  { survivor = lost.names[0], beforeStart, mustFence, ...options }: SiteOptions & {
+    readonly survivor?: string;
+    readonly mustFence?: boolean;
+    readonly beforeStart?: () => Promise<unknown>;
+  } = {},
 ): Promise<Site> {
   stop(lost);
   const host = hostOf(sites, lost.diskOf(survivor));
   await sites.clock.sleep(1_000);
-  await recoverQuorum({ ...host, isConfirmed: true });
+  await recoverQuorum({ ...host, isConfirmed: true, mustFence });
+  await beforeStart?.();
   const lone = { name: survivor, image: host.disk.image };
   return await sites.open(`recovered${sites.all.length}`, { backupFlags: {}, ...options, lone });
 }
@@ -41,18 +53,30 @@ export async function canRecover(sites: Sites, image: DiskImage): Promise<boolea
   return report.lackingGroupIds.length + report.newGroupIds.length === 0;
 }
 
-/** Restores the end of a timeline. @param options.beforeStart Runs between the restore and the first start. */
+/**
+ * Restores the end of a timeline.
+ *
+ * @param options.beforeStart Runs between the restore and the first start.
+ * @param options.isOutdated As with `--archive-as-of`, it neither counts the takeovers nor leaves a trace.
+ */
 export async function restore(
   sites: Sites,
   past: string,
-  { beforeStart, ...options }: SiteOptions & { readonly beforeStart?: () => Promise<unknown> } = {},
+  { beforeStart, isOutdated, ...options }: SiteOptions & {
+    readonly beforeStart?: () => Promise<unknown>;
+    readonly isOutdated?: boolean;
+  } = {},
 ): Promise<Site> {
   const store = await withSelectedLogs(sites.store);
   const { version: to } = await (await RecoveryTargets.read({ store, past })).latest();
   const target = { store, folder: `${past}/`, to };
   const configuration = await readConfiguration({ ...target, nowMicros: sites.clock.wallMicros() });
   const [host, name] = [hostOf(sites, new DiskImage()), `restored${sites.all.length}`];
-  await restoreFolder({ ...host, ...target, configuration, nodeName: name });
+  const report = await restoreFolder({
+    ...{ ...host, ...target, configuration, isOutdated },
+    nodeName: name,
+  });
+  if (!isOutdated) await traceRestore(sites.store, target.folder, report);
   if (options.protocolVersion !== undefined) {
     // An earlier release records its own protocol.
     const identity = await readIdentity(host.disk, dataDirectory);

@@ -3,12 +3,17 @@
  *
  * @module
  */
-import { ok } from "node:assert/strict";
+import { equal, ok } from "node:assert/strict";
 import type { DivergedWrite } from "../../../../server/backup/fencing/diverged_writes.ts";
 import type { Standby, StandbyView } from "../../../../server/backup/standby/standby.ts";
-import type { PromotionOptions } from "../../../../server/backup/standby/standby_commands.ts";
+import type {
+  PromotionOptions,
+  PromotionPlan,
+} from "../../../../server/backup/standby/standby_commands.ts";
 import type { Node } from "../../../../server/node/node.ts";
-import type { Site } from "../../../sim/switchover/sites.ts";
+import { settledTimeline } from "../../../sim/switchover/offline_tools.ts";
+import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
+import { write } from "../switchover/pair.ts";
 
 export function standbyOf({ standby }: Node): Standby {
   ok(standby !== undefined);
@@ -60,4 +65,43 @@ export async function exported(site: Site): Promise<string[]> {
     after = page.next;
   } while (after !== undefined);
   return lines;
+}
+
+export async function planOf(site: Site, { force = false } = {}): Promise<PromotionPlan> {
+  const plan = await site.insist(
+    (node, options) => standbyOf(node).planPromotion({ ...options, force }),
+    60_000,
+  );
+  ok("fencing" in plan, JSON.stringify(plan));
+  return plan;
+}
+
+export function unfencedIn({ fencing }: PromotionPlan): string[] {
+  return fencing.unfenced.map(({ timeline, reason }) => `${timeline} ${reason}`);
+}
+
+export async function openStandby(sites: Sites, primary: Site): Promise<Site> {
+  const follow = `${archiveUrl}/${await settledTimeline(sites, primary)}`;
+  const standby = await sites.open(`standby${sites.all.length}-`, { delayMs: 0, follow });
+  await sites.until(() => standby.hasReplayed());
+  return standby;
+}
+
+export async function assertFencedOnReturn(
+  sites: Sites,
+  site: Site,
+  names = site.names,
+): Promise<void> {
+  await site.restart(2_000, names);
+  await sites.until(async () => {
+    const outcome = await write(site);
+    ok(outcome !== "committed", `${site.name} has accepted a write`);
+    return outcome === "read_only" && isFenced(site);
+  }, 30_000);
+}
+
+export async function assertServesAfterRestart(sites: Sites, site: Site): Promise<void> {
+  await site.restart(2_000);
+  await sites.clock.sleep(15_000);
+  equal(await write(site), "committed");
 }

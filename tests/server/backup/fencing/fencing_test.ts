@@ -279,9 +279,20 @@ scenario("two promoted standbys report each other", {}, async ({ sites, east, we
   const north = await sites.open("north", { delayMs: 0 });
   await sites.clock.sleep(3_000);
   east.kill("east0");
-  await Promise.all([promote(west, { force: true }), promote(north, { force: true })]);
+  // Before its first upload, the first would obey the record of the second.
+  await whileDown(north, () => promote(west, { force: true }).then(() => west.backedUp()));
+  await promote(north, { force: true });
   await sites.until(() => reportsRival(west) && reportsRival(north));
-  equal((await sites.store.list("promoted/")).length, 2);
+});
+
+scenario("of two standbys that are promoted at once, one goes on", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const north = await sites.open("north", { delayMs: 0 });
+  await sites.clock.sleep(3_000);
+  east.kill("east0");
+  await Promise.all([promote(west, { force: true }), promote(north, { force: true })]);
+  await sites.clock.sleep(30_000);
+  deepEqual([await write(west), await write(north)].sort(), ["committed", "read_only"]);
 });
 
 scenario("switching there and back reports and fences nothing", {}, async (pair) => {

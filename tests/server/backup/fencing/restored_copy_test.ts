@@ -24,6 +24,9 @@ function denyUploads(method: string): Promise<void> {
     : Promise.resolve();
 }
 
+/** Leaves it to the first check to count the takeovers that precede a copy. */
+const isOutdated = true;
+
 for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const) {
   const options = { west: { clockAheadMs } };
 
@@ -35,7 +38,7 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       const first = await settledTimeline(sites, east);
       stop(east);
       const beforeStart = (): Promise<unknown> => promote(west, { force: true });
-      await assertServes(sites, await restore(sites, first, { beforeStart }));
+      await assertServes(sites, await restore(sites, first, { beforeStart, isOutdated }));
     },
   );
 
@@ -47,6 +50,7 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       const first = await settledTimeline(sites, east);
       stop(east);
       const restored = await restore(sites, first, {
+        isOutdated,
         beforeStart: () => promote(west, { force: true }).then(() => sites.clock.sleep(20_000)),
       });
       await assertServes(sites, restored);
@@ -70,10 +74,15 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       stop(east);
       const beforeStart = async (): Promise<void> => {
         await restore(sites, first, {
+          isOutdated,
           beforeStart: () => promote(west, { force: true }).then(() => sites.clock.sleep(5_000)),
         });
       };
-      const unlisted = await restore(sites, first, { beforeStart, beforeArchiveCall: denyUploads });
+      const unlisted = await restore(sites, first, {
+        beforeStart,
+        isOutdated,
+        beforeArchiveCall: denyUploads,
+      });
       await west.restart(5_000);
       await sites.clock.sleep(10_000);
       unlisted.beforeArchiveCall = undefined;
@@ -89,6 +98,7 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       const first = await settledTimeline(sites, east);
       stop(east);
       const restored = await restore(sites, first, {
+        isOutdated,
         beforeStart: () => promote(west, { force: true }).then(() => sites.clock.sleep(5_000)),
         beforeArchiveCall: () => sites.clock.sleep(2_000),
       });
@@ -104,6 +114,7 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       const first = await settledTimeline(sites, east);
       stop(east);
       const restored = await restore(sites, first, {
+        isOutdated,
         beforeStart: () => promote(west, { force: true }).then(() => sites.clock.sleep(5_000)),
         beforeArchiveCall: denyUploads,
       });
@@ -201,6 +212,7 @@ scenario("a copy that first starts days after a promotion serves", {}, async (pa
   const first = await settledTimeline(sites, east);
   stop(east);
   const restored = await restore(sites, first, {
+    isOutdated,
     beforeStart: () => promote(west, { force: true }).then(() => stop(west)),
     ...{ clockAheadMs: 3 * 86_400_000, archiveFault: "hanging" },
   });

@@ -24,6 +24,13 @@ async function assertQuiet({ clock }: Sites, site: Site): Promise<void> {
   equal(await write(site), "committed");
 }
 
+/** Checks that both report the split brain, and that the original goes on. */
+async function assertBothReport(sites: Sites, original: Site, copy: Site): Promise<void> {
+  await sites.until(() => reportsRival(original) && reportsRival(copy), 120_000);
+  await sites.clock.sleep(60_000);
+  equal(await write(original), "committed");
+}
+
 /** Returns the timelines that the newest one expires with the shortest window, once they have been silent. */
 async function expired({ clock }: Sites, store: ObjectStore): Promise<readonly string[]> {
   await clock.sleep(700_000);
@@ -145,7 +152,7 @@ scenario(
 
 // Guarantee: BAK-12
 scenario(
-  "a restored cluster leaves its source alone, and reports it when it returns",
+  "a restored cluster leaves its source alone, and both report it when that returns",
   {},
   async ({ sites, east, west }) => {
     const past = await settledTimeline(sites, east);
@@ -156,15 +163,14 @@ scenario(
     await assertQuiet(sites, restored);
     deepEqual(await expired(sites, sites.store), []);
     await east.restart(0);
-    await assertQuiet(sites, east);
-    await sites.until(() => reportsRival(restored), 60_000);
+    await assertBothReport(sites, east, restored);
     ok((await restored.call(({ fencing }, options) => fencing.dismiss(options))).isDone);
     equal(reportsRival(restored), false);
   },
 );
 
 scenario(
-  "a trial copy raises no alarm in a production cluster that was restored too",
+  "a trial copy and a production cluster that was restored too report each other",
   {},
   async ({ sites, east }) => {
     const past = await settledTimeline(sites, east);
@@ -174,20 +180,26 @@ scenario(
     await sites.clock.sleep(5_000);
     const trial = await restore(sites, past);
     const unarchived = await restore(sites, past, { isArchiving: false });
-    await assertQuiet(sites, production);
-    deepEqual([trial, unarchived].map(reportsRival), [true, false]);
+    await assertBothReport(sites, production, trial);
+    equal(reportsRival(unarchived), false);
+    stop(trial);
+    await sites.until(() => !reportsRival(production), 240_000);
   },
 );
 
-scenario("a clone reports the cluster whose disk it has", {}, async ({ sites, east }) => {
-  stop(east);
-  const lone = { name: "east0", image: east.diskOf("east0") };
-  await east.restart(0);
-  await settledTimeline(sites, east);
-  const clone = await sites.open("clone", { lone });
-  await sites.until(() => reportsRival(clone), 300_000);
-  await assertQuiet(sites, east);
-});
+scenario(
+  "a clone and the cluster whose disk it has report each other",
+  {},
+  async ({ sites, east }) => {
+    stop(east);
+    const lone = { name: "east0", image: east.diskOf("east0") };
+    await east.restart(0);
+    await settledTimeline(sites, east);
+    const clone = await sites.open("clone", { lone });
+    await sites.until(() => reportsRival(clone), 300_000);
+    await assertBothReport(sites, east, clone);
+  },
+);
 
 scenario(
   "an empty node reports the cluster in its archive until that is dismissed",
@@ -243,7 +255,7 @@ scenario(
     await sites.clock.sleep(5_000);
     stop(trial);
     await promote(successor, { force: true });
-    await assertQuiet(sites, east);
+    await assertBothReport(sites, east, successor);
     equal((await listTimelineRecords(productionOnly.store)).length, 2);
   },
 );

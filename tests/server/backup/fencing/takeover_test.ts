@@ -1,5 +1,4 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import type { PromotionPlan } from "../../../../server/backup/standby/standby_commands.ts";
 import { SwitchoverProcedure } from "../../../../server/backup/switchover_procedure.ts";
 import { ArchiveError, timelineNames } from "../../../../storage/mod.ts";
 import { recover, restore, settledTimeline, stop } from "../../../sim/switchover/offline_tools.ts";
@@ -7,49 +6,18 @@ import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites
 import { putText } from "../../../support/sharding/entry_building.ts";
 import { scenario, write } from "../switchover/pair.ts";
 import {
+  assertFencedOnReturn,
+  assertServesAfterRestart,
   exported,
   isFenced,
+  openStandby,
   override,
+  planOf,
   promote,
   reportsRival,
-  standbyOf,
+  unfencedIn,
   whileDown,
 } from "./failover.ts";
-
-async function planOf(site: Site, { force = false } = {}): Promise<PromotionPlan> {
-  const plan = await site.insist(
-    (node, options) => standbyOf(node).planPromotion({ ...options, force }),
-    60_000,
-  );
-  ok("fencing" in plan, JSON.stringify(plan));
-  return plan;
-}
-
-function unfencedIn({ fencing }: PromotionPlan): string[] {
-  return fencing.unfenced.map(({ timeline, reason }) => `${timeline} ${reason}`);
-}
-
-async function openStandby(sites: Sites, primary: Site): Promise<Site> {
-  const follow = `${archiveUrl}/${await settledTimeline(sites, primary)}`;
-  const standby = await sites.open(`standby${sites.all.length}-`, { delayMs: 0, follow });
-  await sites.until(() => standby.hasReplayed());
-  return standby;
-}
-
-async function assertFencedOnReturn(sites: Sites, site: Site, names = site.names): Promise<void> {
-  await site.restart(2_000, names);
-  await sites.until(async () => {
-    const outcome = await write(site);
-    ok(outcome !== "committed", `${site.name} has accepted a write`);
-    return outcome === "read_only" && isFenced(site);
-  }, 30_000);
-}
-
-async function assertServesAfterRestart(sites: Sites, site: Site): Promise<void> {
-  await site.restart(2_000);
-  await sites.clock.sleep(15_000);
-  equal(await write(site), "committed");
-}
 
 // Guarantee: BAK-11
 scenario("a promotion fences a restored primary", {}, async ({ sites, east, west }) => {
@@ -68,13 +36,9 @@ scenario("a promotion fences a restored primary", {}, async ({ sites, east, west
   await assertFencedOnReturn(sites, east);
 });
 
-/** Restores a timeline, and starts the copy for the first time after some work. It is cut off from the archive. */
-async function restoreUnlisted(
-  sites: Sites,
-  timeline: string,
-  beforeStart?: () => Promise<unknown>,
-): Promise<Site> {
-  const restored = await restore(sites, timeline, { beforeStart, archiveFault: "failing" });
+/** Restores a timeline. The copy is cut off from the archive. */
+async function restoreUnlisted(sites: Sites, timeline: string): Promise<Site> {
+  const restored = await restore(sites, timeline, { archiveFault: "failing" });
   await sites.until(
     async () => await write(restored, putText("lost", "1")) === "committed",
     30_000,
@@ -91,8 +55,8 @@ scenario("a promotion fences a copy that has archived nothing", {}, async (pair)
   const restored = await restoreUnlisted(sites, first);
   stop(restored);
   const plan = await planOf(west, { force: true });
-  deepEqual([plan.fencing.fenced, unfencedIn(plan)], [[first], []]);
-  match(plan.effects.join(), /is fenced only if it is a restored copy that has already started/);
+  deepEqual([plan.fencing.fenced, unfencedIn(plan)], [[first], [`${first} unlisted`]]);
+  match(plan.effects.join(), /does not know of a copy that has left no trace/);
   await promote(west, { force: true });
   const successor = await settledTimeline(sites, west);
   restored.archiveFault = undefined;
@@ -170,36 +134,6 @@ for (const [title, options] of [["agree", {}], ["differ", successorAhead]] as co
     },
   );
 }
-
-scenario(
-  "a promotion before a first start fences nothing if clocks differ",
-  successorAhead,
-  async (pair) => {
-    const { sites, east, west } = pair;
-    const first = await settledTimeline(sites, east);
-    stop(east);
-    const beforeStart = (): Promise<unknown> => promote(west, { force: true });
-    const restored = await restore(sites, first, { beforeStart });
-    await settledTimeline(sites, restored);
-    await assertServesAfterRestart(sites, restored);
-  },
-);
-
-scenario(
-  "a promotion before a first start without the archive fences nothing",
-  {},
-  async (pair) => {
-    const { sites, east, west } = pair;
-    const first = await settledTimeline(sites, east);
-    stop(east);
-    const restored = await restoreUnlisted(sites, first, async () => {
-      await promote(west, { force: true });
-      await sites.clock.sleep(5_000);
-    });
-    restored.archiveFault = undefined;
-    await assertServesAfterRestart(sites, restored);
-  },
-);
 
 scenario("a trial copy's takeover does not stop a running unlisted copy", {}, async (pair) => {
   const { sites, east } = pair;

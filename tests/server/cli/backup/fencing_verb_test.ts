@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
-import { type RunVerb, withNode, withStub } from "../harness.ts";
+import { cli, type RunVerb, withNode, withStub } from "../harness.ts";
 
 async function until(run: RunVerb, args: string[], pattern: RegExp): Promise<void> {
   while (!pattern.test((await run(args)).stdout)) await new SystemClock().sleep(100);
@@ -88,4 +88,29 @@ Deno.test("fencing export prints all pages, and fails if the log has a gap", asy
       match(stderr, /not_covered.*from a to b/);
     },
   );
+});
+
+Deno.test("a promotion names a restored directory that has never used the archive", {
+  ignore: !isLongRun,
+}, async () => {
+  const folder = await Deno.makeTempDir({ prefix: "ankylo_fencing_" });
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => Deno.remove(folder, { recursive: true }));
+  await Deno.mkdir(`${folder}/archive`);
+  const follow = `file://${folder}/archive`;
+  await withNode(async (standby) => {
+    await withNode(async (run) => {
+      await run(["put", "old", "1"]);
+      await until(standby, ["get", "old", "--max-staleness", "any"], /1/);
+    }, { archive: [follow] });
+    const target = ["--to", "latest", "--data-dir", `${folder}/copy`, "-o", "json"];
+    const { clusterId } = JSON.parse((await cli(["restore", "--from", follow, ...target])).stdout);
+    const named = new RegExp(`cluster ${clusterId}, which was restored.*may not be fenced`);
+    const refused = await standby(["promote-standby"]);
+    equal(refused.exitCode, 1);
+    match(refused.stderr, named);
+    const forced = await standby(["promote-standby", "--force"]);
+    equal(forced.exitCode, 0);
+    match(forced.stderr, named);
+  }, { follow, archive: [follow] });
 });
