@@ -28,6 +28,10 @@ export class Cluster {
   acceptedPoints: ReadonlySet<string> = new Set();
   /** Set once it has archived while another primary did. */
   hasRunBeside = false;
+  /** Its ID, if it uses another archive. */
+  unreachableId: string | undefined;
+  /** Set once a promotion has named it as out of reach. It never returns. */
+  isGivenUp = false;
   /** The primary that a standby follows. */
   source: Cluster | undefined;
   /** The timelines that it has written, as of each outage. */

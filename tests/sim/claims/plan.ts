@@ -13,7 +13,7 @@ import type { SiteNodeOptions } from "../switchover/sites.ts";
 /** The episodes of each subject. */
 export const subjects = {
   membership: ["removal", "removal", "removal", "replacement", "drain", "growth"],
-  succession: ["restore", "forced recovery", "trial restore", "failover"],
+  succession: ["restore", "forced recovery", "trial restore", "practice recovery", "failover"],
   stop: ["clean stop"],
   archive: ["damage", "damage", "damage", "failover", "long archive outage"],
 } as const;

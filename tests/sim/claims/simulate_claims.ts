@@ -18,6 +18,7 @@ import { Stage } from "./stage.ts";
 import {
   failOver,
   openStandby,
+  practiceRecovery,
   recoverPrimary,
   restorePrimary,
   tryRestore,
@@ -34,6 +35,7 @@ const episodes: Readonly<Record<EpisodeName, (stage: Stage) => Promise<void>>> =
   "growth": (stage) => addNode(stage),
   "restore": restorePrimary,
   "trial restore": tryRestore,
+  "practice recovery": practiceRecovery,
   "forced recovery": recoverPrimary,
   "failover": failOver,
   "clean stop": stopCleanly,

@@ -3,7 +3,8 @@
  *
  * A promotion says that it fences the old primary. Every cluster of the lineage that was out of service must then
  * refuse writes when it returns, unless the command has named it as an exception. A forced recovery promises the same
- * for the members that it leaves behind. A trial restore must never stop its source.
+ * for the members that it leaves behind. A trial must never stop its running source, and both must
+ * report the split brain.
  *
  * @module
  */
@@ -14,6 +15,7 @@ import { archiveUrl } from "../switchover/sites.ts";
 import type { Cluster } from "./cluster.ts";
 import { acceptLayout, checkStatus, expectGreen } from "./green.ts";
 import { entryOf, History, newestVersion } from "./history.ts";
+import { loseUnlistedSuccessor } from "./rivals.ts";
 import { FalseClaimError, type Stage } from "./stage.ts";
 import { versionOf } from "./window.ts";
 
@@ -51,16 +53,46 @@ export async function restorePrimary(stage: Stage): Promise<void> {
 
 /** Restores a copy beside the running primary, and shuts it down again. */
 export async function tryRestore(stage: Stage): Promise<void> {
-  const { sites, primary, clock } = stage;
-  const copy = await restoreCopy(stage, await settledTimeline(sites, primary.site));
-  copy.hasRunBeside = true;
-  await settledTimeline(sites, copy.site);
+  const copy = await restoreCopy(stage, await settledTimeline(stage.sites, stage.primary.site));
+  await endTrial(stage, copy);
+}
+
+/** Recovers a copy of a disk in the archive of the running primary, which may be cut off from it. */
+export async function practiceRecovery(stage: Stage): Promise<void> {
+  const { sites, primary, primary: { site }, random, clock } = stage;
+  await settledTimeline(sites, site);
+  const survivor = drawOne(random, primary.dataNodes);
+  primary.stop();
+  if (!await canRecover(sites, site.diskOf(survivor))) return await site.restart(0);
+  const beforeStart = async (): Promise<void> => {
+    await site.restart(0);
+    await settledTimeline(sites, site);
+    if (random.below(3) > 0) site.archiveFault = "failing";
+    await clock.sleep(5_000);
+  };
+  // The copy has the name of a running node, so clients and commands cannot address it.
+  const copy = await recover(sites, site, { ...stage.siteOptions, survivor, beforeStart });
+  await settledTimeline(sites, copy);
+  site.archiveFault = undefined;
   await clock.sleep(noticeMs);
   if (!await acceptsWrites(stage, primary)) {
+    throw new FalseClaimError("fenced", "a practice recovery has stopped its running original");
+  }
+  await awaitSplitBrain(stage, [primary]);
+  for (const name of copy.names) copy.retire(name);
+  await stage.command("fencing dismiss");
+  await expectGreen(stage);
+}
+
+/** Checks a running copy and its source, and shuts the copy down. */
+async function endTrial(stage: Stage, copy: Cluster): Promise<void> {
+  await settledTimeline(stage.sites, copy.site);
+  await stage.clock.sleep(noticeMs);
+  if (!await acceptsWrites(stage, stage.primary)) {
     throw new FalseClaimError("fenced", "a trial restore has stopped its source");
   }
+  await endSplitBrain(stage, copy);
   await expectGreen(stage);
-  copy.stop();
 }
 
 /** Cuts the power of the primary, and recovers one node. The others return later. */
@@ -87,6 +119,9 @@ export async function failOver(stage: Stage): Promise<void> {
   const state = drawOne(random, ["down", "down", "down", "down", "cut off", "cut off", "running"]);
   if (state !== "down" || random.below(4) > 0) await settledTimeline(sites, old.site);
   stage.note(`failover of a primary that is ${state}`);
+  if (state === "down" && stage.plan.subject === "succession" && random.below(2) === 0) {
+    await loseUnlistedSuccessor(stage);
+  }
   if (state === "down") old.stop();
   if (state === "cut off") old.site.archiveFault = "failing";
   await clock.sleep((state === "cut off" ? 5_000 : 0) + random.below(2_000));
@@ -106,10 +141,23 @@ export async function failOver(stage: Stage): Promise<void> {
     "\n",
   );
   for (const cluster of stage.clusters.filter((one) => one !== standby)) {
-    const isNamed = [...cluster.timelines].some((timeline) => warnings.includes(timeline));
+    if (cluster.isGivenUp) continue;
+    const isUnknown = isForced && /unknown which clusters are fenced/.test(warnings);
+    if (cluster.unreachableId !== undefined) {
+      if (!isUnknown && !(isForced && warnings.includes(cluster.unreachableId))) {
+        const truth = `${cluster.site.name} uses another archive, and was not named\n${text}`;
+        throw new FalseClaimError("fenced", truth);
+      }
+      cluster.isGivenUp = true;
+      stage.note("checked: named as unlisted");
+      continue;
+    }
+    // An unlisted cluster is described by the timeline from which it was made.
+    const isNamed = [...cluster.timelines]
+      .some((timeline) => new RegExp(`(?<!from timeline )${timeline}`).test(warnings));
     // The warning excuses only a cluster that really ran beside the others.
     if (isNamed && isForced && cluster.hasRunBeside) stage.note("checked: named as not fenced");
-    else if (isForced && /unknown which clusters are fenced/.test(warnings)) {
+    else if (isUnknown) {
       stage.note("promotion without a promise");
       cluster.stop();
     } else await checkReturn(stage, cluster, `the promotion said\n${text}`);
@@ -138,10 +186,17 @@ async function promote(
   }
 }
 
-/** Waits until both primaries report the other. The operator then shuts the old one down. */
-async function endSplitBrain(stage: Stage, old: Cluster): Promise<void> {
+/** Waits until both primaries report the other. The operator then shuts one down. */
+async function endSplitBrain(stage: Stage, other: Cluster): Promise<void> {
+  await awaitSplitBrain(stage, [other, stage.primary]);
+  other.hasRunBeside = true;
+  other.stop();
+  await stage.command("fencing dismiss");
+}
+
+async function awaitSplitBrain(stage: Stage, clusters: readonly Cluster[]): Promise<void> {
   const endMs = stage.clock.monotonicMs() + splitBrainMsMax;
-  for (const cluster of [old, stage.primary]) {
+  for (const cluster of clusters) {
     while (!/^critical/m.test((await checkStatus(stage, cluster)).text)) {
       if (stage.clock.monotonicMs() > endMs) {
         throw new FalseClaimError("green", `${cluster.site.name} does not report the split brain`);
@@ -150,9 +205,6 @@ async function endSplitBrain(stage: Stage, old: Cluster): Promise<void> {
     }
   }
   stage.note("checked: split brain");
-  old.hasRunBeside = true;
-  old.stop();
-  await stage.command("fencing dismiss");
 }
 
 /** Starts the nodes of a replaced cluster, which must refuse writes, and stops them again. */
