@@ -58,11 +58,13 @@ export async function storeReplayEnd(
 
 /** Makes a restored cluster known in its source archive. Returns a warning if that fails. */
 async function traceRestore(
-  { node: { config: { identity: { clusterId }, replica } }, archive, clock }: ReplayContext,
+  { node: { config: { identity: { clusterId } } }, shards, archive, earlier, clock }: ReplayContext,
   { past: timeline }: StandbyState,
   position: number,
 ): Promise<readonly string[]> {
-  const trace = { timeline, clusterId, at: replica.versionNow };
+  // A restore as of an earlier time only reads the bucket.
+  if (earlier !== undefined) return [untracedRestoreWarning];
+  const trace = { timeline, clusterId, at: shards[0].replica.abandoned?.before ?? position };
   const store = withCallTimeout(archive, clock);
   return await putRestoreTrace(store, trace, position).then(() => [], ignoreArchiveError) ??
     [untracedRestoreWarning];
