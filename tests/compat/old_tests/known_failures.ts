@@ -91,6 +91,41 @@ export const knownFailures: readonly KnownFailure[] = [
     },
   },
   {
+    change: "the TypeScript client has its own connections",
+    edits: {
+      // These tests transpile the client themselves, so they must install its dependency.
+      "tests/support/transpiled_client.ts": [
+        ["{ readdirSync }", "{ cpSync, readdirSync }"],
+        ['"const"));', `"const").replaceAll(/"npm:undici@[\\d.]+/g, '"undici'));`],
+        [
+          "  ok(success,",
+          `cpSync(new URL(".", import.meta.resolve("npm:undici@8.14.1/package.json")),
+            folder + "/node_modules/undici", { recursive: true }); ok(success,`,
+        ],
+      ],
+      "tests/client/runtimes/default_fetch_test.ts": [['"--no-config", ', ""], [
+        "{ routing: false }",
+        "{ routing: false, fetch }",
+      ]],
+      "tests/client/transport_cases.ts": [["import { type Dispatcher,", "// "]],
+    },
+    tests: {
+      "tests/client/mod_runtimes_test.ts": [
+        "on Node, the default transport sends, returns and fails as fetch does",
+      ],
+    },
+  },
+  {
+    change: "Bundle the TypeScript client for browsers and Workers from its package",
+    edits: {
+      "tests/client/mod_runtimes_test.ts": [[
+        "await transpile(scripts);",
+        `await transpile(scripts);
+        Deno.renameSync(scripts + "/client/http/default_web.js", scripts + "/client/http/default.js");`,
+      ]],
+    },
+  },
+  {
     change: "`token revoke --made`",
     tests: {
       "tests/server/cli/admin/token_verb_test.ts": [
