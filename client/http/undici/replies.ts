@@ -92,10 +92,13 @@ export function streamedReply(
     const format = formats.get(coding.trim().toLowerCase()) as CompressionFormat | undefined;
     if (format) body = body.pipeThrough(new DecompressionStream(format));
   }
+  let missingBytes = Number(headers.get("content-length") ?? Infinity);
   const sink: BodySink = {
     write(chunk) {
       queue.enqueue(new Uint8Array(chunk));
-      if ((queue.desiredSize ?? 0) <= 0) flow.pause();
+      missingBytes -= chunk.length;
+      // If it is paused after the last byte, undici takes a closed connection for a truncated response.
+      if (missingBytes > 0 && (queue.desiredSize ?? 0) <= 0) flow.pause();
     },
     end: () => queue.close(),
     fail: (reason) => queue.error(reason),
