@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { alarm, now } from "../core/time.ts";
+import { alarm, now, sleep } from "../core/time.ts";
 import { sendWithSignal } from "../http/with_signal.ts";
 import { type ConnectionSettings, tokenOf } from "./connection_settings.ts";
 
@@ -76,7 +76,8 @@ export class NearestNode {
     const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
     const map = await this.#get(url, "/v1/shards/map", headers);
     const leaders = (JSON.parse(map.text).nodes as { id: string }[]).map(({ id }) => id);
-    // The first request may have had to open a connection.
+    // The first request may have had to open a connection, which undici reuses only in a later turn of the event loop.
+    await sleep(1, this.#closing);
     const ready = await this.#get(url, "/readyz", {});
     // The data of a former primary or a rehearsal does not follow the primary's.
     const isHealthy = ready.ok && (ready.role === null || ready.role === "standby");

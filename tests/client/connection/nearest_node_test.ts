@@ -1,4 +1,9 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { settingsOf } from "../../../client/connection/connection_settings.ts";
+import { NearestNode } from "../../../client/connection/nearest_node.ts";
 import { sleep } from "../../../client/core/time.ts";
 import { type Client, connect } from "../../../client/mod.ts";
 import { inVirtualWorld } from "../virtual_world.ts";
@@ -154,3 +159,23 @@ Deno.test("a client that seldom reads finds the nearest node, and sends nothing 
     await sleep(600_000);
     deepEqual(asked, []);
   }));
+
+Deno.test("a measurement reuses its connection, so that a handshake does not count as distance", async () => {
+  const ports: (number | undefined)[] = [];
+  const server = createServer(({ socket }, response) => {
+    ports.push(socket.remotePort);
+    response.end('{"nodes":[{"id":"a1"}]}');
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const settings = settingsOf([url], {});
+  try {
+    const nearest = new NearestNode(settings, new AbortController().signal);
+    while (nearest.beside(url) === undefined) await (nearest.measuring ?? sleep(50));
+    equal(ports.at(-1), ports.at(-2));
+  } finally {
+    settings.transport.close();
+    server.closeAllConnections();
+    await once(server.close(), "close");
+  }
+});
