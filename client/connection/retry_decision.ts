@@ -149,19 +149,20 @@ export function decide(before: Progress, failed: FailedAttempt, situation: Situa
   if (!failed.isWithdrawn && policy.isLast(error, attemptCount)) {
     return { action: "giveUp", progress, error: doubt ?? error, kind };
   }
-  if (distrust) {
-    const [url] = distrust.untried;
-    if (url !== undefined) return { action: "retry", progress, reserveMs: 0, url };
+  // Each node has a role and limits of its own, so all are asked before a wait.
+  const endsRound = attemptCount % urls.length === 0;
+  const mustWait = retryAfterMs !== undefined && endsRound;
+  const url = distrust?.untried[0];
+  if (distrust && url === undefined) {
     const refusal = certificateError(distrust.error, progress);
     return { action: "giveUp", progress, error: refusal, kind: "unreachable" };
   }
+  if (distrust && !mustWait) return { action: "retry", progress, reserveMs: 0, url };
   const skipped = { ...progress, skippedCount: progress.skippedCount + 1 };
   if (failed.isFollower) return { action: "follow", progress: skipped };
   const reserveMs = reserveMsOf(kind, failed, situation.isWrite && !doubt);
-  // Each node has a role and limits of its own, so all are asked before a wait.
-  const endsRound = attemptCount % urls.length === 0;
   if (kind === "notPrimary" && !endsRound) return { action: "retry", progress: skipped, reserveMs };
-  if (retryAfterMs === undefined || !endsRound) {
+  if (!mustWait) {
     // The holder of a lock must hear of the failure when its lease ends, not later.
     const pauseMs = pauseMsOf(before.attemptCount - before.skippedCount, random);
     const delayMs = Math.min(pauseMs, Math.max(0, leftMs + 1));
@@ -171,7 +172,7 @@ export function decide(before: Progress, failed: FailedAttempt, situation: Situa
   const delayMs = overloadDelayMs(retryAfterMs, { roundCount, leftMs, random });
   if (delayMs > leftMs) return { action: "giveUp", progress, delayMs, error: doubt ?? error, kind };
   const waited = { ...progress, overloadCount: roundCount + 1, retryAfterMs: undefined };
-  return { action: "retry", progress: waited, delayMs, reserveMs };
+  return { action: "retry", progress: waited, delayMs, reserveMs, url };
 }
 
 function advanced(before: Progress, failed: FailedAttempt, { policy, urls }: Situation): Progress {
@@ -215,8 +216,9 @@ function certificateError({ message, cause }: AnkyloError, progress: Progress): 
   const effect = isInDoubt
     ? "An earlier attempt may have been applied"
     : `Nothing was ${wasSent ? "applied" : "sent"}`;
-  const remedy = "Check that the certificate is valid for that host, and set the option tlsCa or " +
-    "the variable ANKYLO_TLS_CA to the cluster's ca.pem; a fetch that you pass must trust it itself";
+  const remedy = "Check that the certificate is current and names that host, and set the option " +
+    "tlsCa or the variable ANKYLO_TLS_CA to the cluster's ca.pem; a fetch that you pass must trust " +
+    "it itself";
   return new AnkyloError(
     isInDoubt ? "unknown" : "unavailable",
     `${message}. ${effect}. ${remedy}`,

@@ -166,6 +166,7 @@ export class RetryLoop<Answer> {
       await (this.#lateResponses
         ? attempt.race(transport, sent, this.#lateResponses)
         : attempt.send(transport, sent));
+    if (this.#progress.distrust) this.#progress = afterResponse(this.#progress);
     if (!nodes.acceptsRole(reply, request, attempt.url)) {
       await nodes.checkSecondary(reply, { attempt, request, policy: this.#policy });
     }

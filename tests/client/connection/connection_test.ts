@@ -277,3 +277,17 @@ Deno.test("a write keeps retrying at a trusted node that has told it its scope",
   await using db = connect(["https://a", "https://b"], { fetch, routing: false, ...patient });
   equal(await db.add("n"), 1);
 });
+
+Deno.test("a write keeps retrying at a trusted node whose response was cut short", async () => {
+  const inner = memory();
+  let count = 0;
+  const fetch: typeof globalThis.fetch = async (input, init) => {
+    if (`${input}`.startsWith("https://a/")) return await failingWith("CERT_HAS_EXPIRED");
+    const response = await inner(input, init);
+    if (count++ > 0) return response;
+    return new Response(new ReadableStream({ pull: () => failingWith("ECONNRESET") }), response);
+  };
+  await using db = connect(["https://a", "https://b"], { fetch, routing: false, ...patient });
+  equal(await db.add("n"), 1);
+  equal(count, 2);
+});

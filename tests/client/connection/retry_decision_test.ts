@@ -126,6 +126,12 @@ const table: [name: string, faults: Fault[], situation: Partial<Situation>, deci
   ["another node may have the write", [untrusted, lost, untrusted], write, "give up unknown"],
   ["a node that failed earlier is tried again", [refused, untrusted, untrusted], {}, "retry at a"],
   ["a trusted node is worth waiting for", [untrusted, noLeader, lost], {}, "wait 40 retry"],
+  [
+    "an untrusted node does not cancel Retry-After",
+    [overloaded, untrusted],
+    { urls: ["a", "b"] },
+    "wait 2250 retry at a",
+  ],
   ["a command retries by its own rule", [untrusted], { ...twice, urls: ["a"] }, "wait 10 retry"],
   [
     "a command gives up by its own rule",
