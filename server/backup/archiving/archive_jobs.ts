@@ -343,14 +343,16 @@ export class ArchiveJobs {
     if (!isOperationalError(error, this.#context.signal)) throw error;
   }
 
-  /** Lists the archive if a job has met damage, or a command has asked for that (`damage_notices.ts`). */
+  /** Lists the archive if no backup is known, a job has met damage, or a reader has asked (`damage_notices.ts`). */
   async #serveRequests(): Promise<void> {
-    const { clock, folder } = this.#context;
+    const { clock, folder, state } = this.#context;
     const store = withCallTimeout(this.#context.store, clock);
     const timeline = timelineOf(folder);
     if (clock.monotonicMs() < this.#nextRequestMs) return;
     try {
-      if (this.#window.damaged.hasSuspects) await this.#refreshSurvey();
+      // The scheduler starts only a minute after a restart, and release 0.6.0 has left no record of its backups.
+      const isUnknown = this.#survey === undefined && !state().window?.expected.length;
+      if (isUnknown || this.#window.damaged.hasSuspects) await this.#refreshSurvey();
       if (!await isSurveyRequested(store, timeline)) return;
       await this.resurvey({ mayBeRepaired: true });
       await deleteSurveyRequest(store, timeline);

@@ -80,8 +80,7 @@ export function clusterVerdict(facts: VerdictFacts): Verdict {
   if (why !== undefined) return verdict("unknown", "Health unknown", why);
   if (standby) return standbyVerdict(standby);
   if (facts.awaitedBackup !== undefined) {
-    const detail =
-      `Nothing can be restored from ${facts.awaitedBackup} before its first full backup`;
+    const detail = `A restore needs a full backup, and none is known in ${facts.awaitedBackup} yet`;
     return verdict("unknown", "First backup pending", detail);
   }
   // A failing job becomes a problem only after some time.

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { WindowVerdict } from "../../../../server/backup/archiving/archive_admin.ts";
 import { withRecentUploads } from "../../../../server/backup/archiving/recent_uploads.ts";
+import type { ClusterControl } from "../../../../server/node/admin/control.ts";
 import { runArchiveTask } from "../../../../server/archive/archive_tasks.ts";
 import type { VerifyingCluster } from "../../../../server/archive/verification.ts";
 import { verificationFailure } from "../../../../server/archive/verification_failure.ts";
@@ -501,6 +502,19 @@ Deno.test("a cluster awaits its first backup, also after a restart, and never af
     cluster.store.beforePut = () => {};
     await cluster.until(() => awaiting().length === 0, 200_000);
   }
+});
+
+Deno.test("a restarted cluster without a record of its backups finds them within seconds", async () => {
+  await using one = await BackedUp.open();
+  const { cluster, cluster: { world: { scheduler } } } = one;
+  const { past, epoch } = cluster.state();
+  const window = { past, expected: [], lost: [], damaged: [], threats: [] };
+  const command = { kind: "archive", change: { target, epoch, past, set: { window } } } as const;
+  const control = one.node.cluster as ClusterControl;
+  ok((await scheduler.until(control.propose(command, cluster.member().soon))).isDone);
+  await cluster.start([["a", cluster.kill("a")]]);
+  await cluster.run(6_000);
+  deepEqual([cluster.figures().phase, one.node.archives.awaitingBackup()], ["watching", []]);
 });
 
 Deno.test("a notice that the node may not read does not stop backups", async () => {
