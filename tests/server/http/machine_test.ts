@@ -112,10 +112,12 @@ Deno.test("The counts of a front go on when it is started anew", async () => {
     for (const name of ["state", "database_state"]) far.handle(name, () => {});
     await far.call("figures", { ...harness().server.takeFigures(), load });
     [near, far].forEach((port) => port.close());
+    // The second time, it stops for lack of load.
+    if (life === 0) host.countFailure(1);
   }
-  const counts = { cpuSeconds: 4, requestCount: 10, restartCount: 1 };
+  const counts = { cpuSeconds: 4, requestCount: 10, restartCount: 1, isStopped: true };
   deepEqual((await (await send("GET", "/v1/status")).json()).threads, [
-    { name: "front1", kind: "front", ...counts, busyRatio: 0, waitRatio: 0, delayMs: 1 },
+    { name: "front1", kind: "front", ...counts, busyRatio: 0, waitRatio: 0, delayMs: 0 },
   ]);
 });
 
