@@ -75,7 +75,13 @@ export class NearestNode {
   async #measure(url: string, token: string | undefined): Promise<Measurement> {
     const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
     const map = await this.#get(url, "/v1/shards/map", headers);
-    const leaders = (JSON.parse(map.text).nodes as { id: string }[]).map(({ id }) => id);
+    const { nodes, shards } = JSON.parse(map.text) as {
+      nodes: { id: string }[];
+      shards?: unknown[];
+    };
+    const leaders = nodes.map(({ id }) => id);
+    // A router has no data, so its distance says nothing about that of a read.
+    if (shards?.length === 0) return { url, leaders, roundTripMs: Infinity };
     // The first request may have had to open a connection, which undici reuses only in a later turn of the event loop.
     await sleep(1, this.#closing);
     const ready = await this.#get(url, "/readyz", {});

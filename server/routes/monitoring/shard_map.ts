@@ -63,7 +63,9 @@ export function shardMapRoutes(
           members.map((one) => [one.nodeId, byName.get(one.machine ?? one.name)]),
         );
         const leaders = cluster.shardLeaders().map((nodeId) => hosts.get(nodeId ?? 0));
-        const nodes = [...new Set(leaders)].filter((node) => node !== undefined);
+        // A router names the leader that it knows, by which a client recognizes its cluster.
+        const named = leaders.length > 0 ? leaders : [hosts.get(cluster.leader.leaderId ?? 0)];
+        const nodes = [...new Set(named)].filter((node) => node !== undefined);
         const shards = leaders.map((leader, shard) => ({
           start: shardMap.hashesOf(shard).start,
           leader: leader === undefined ? null : nodes.indexOf(leader),

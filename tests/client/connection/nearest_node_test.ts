@@ -54,7 +54,7 @@ function withNodes(
         return Response.json({
           partitionKey: { kind: "tag" },
           nodes: [{ id: `${host[0]}1`, url: `http://${host[0]}1` }],
-          shards: [{ start: 0, leader: 0 }],
+          shards: host.endsWith("router") ? [] : [{ start: 0, leader: 0 }],
         });
       }
       if (isLagging) return Response.json({ code: "no_leader", retryable: true }, { status: 503 });
@@ -143,6 +143,11 @@ Deno.test("a node that is ready but fails reads gets few of them", () =>
 
 Deno.test("of nodes that are about equally near, the first serves stale reads", () =>
   withNodes({ a1: 100, a2: 2.5, a3: 2 }, async ({ readFor }) => equal(await readFor(3_000), "a2")));
+
+Deno.test("stale reads leave a router for the nearest node of its cluster that has data", () =>
+  withNodes({ arouter: 1, a1: 100, a2: 20, b1: 2 }, async ({ readFor }) => {
+    equal(await readFor(15_000), "a2");
+  }));
 
 Deno.test("stale reads stay in the cluster that has the session", () =>
   withNodes({ a1: 100, a2: 50, b1: 10, b2: 1 }, async ({ nodes, readFor }) => {

@@ -16,6 +16,7 @@ from virtual_time import run
 class Node:
     seconds: float
     leader: str = "n1"
+    is_router: bool = False
     is_up: bool = True
     is_ready: bool = True
     serves_reads: bool = True
@@ -33,6 +34,7 @@ def connect(**nodes):
             raise httpx.ConnectError("down")
         body = {
             "nodes": [{"id": node.leader}],
+            "shards": [] if node.is_router else [{"start": 0, "leader": 0}],
             "results": [{"status": 200, "key": "k", "value": name, "versionstamp": "1"}],
         }
         is_ok = {"/readyz": node.is_ready, "/v1/batch": node.serves_reads}.get(path, True)
@@ -56,6 +58,13 @@ class Choice(unittest.TestCase):
             db = connect(far=Node(0.1), near=Node(0.002))
             self.assertEqual((await settled(db, 3), await db.get("k")), ("near", "far"))
             self.assertEqual(await db.get_many(["k"], max_staleness=5), ["near"])
+
+        run(main())
+
+    def test_stale_reads_leave_a_router_for_a_node_with_data(self):
+        async def main():
+            db = connect(router=Node(0.001, is_router=True), far=Node(0.1), near=Node(0.02))
+            self.assertEqual(await settled(db), "near")
 
         run(main())
 

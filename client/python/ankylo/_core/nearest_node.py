@@ -92,10 +92,13 @@ class NearestNode:
         # A proxy may return any page, and a program's transport may raise anything.
         with suppress(Exception):
             shard_map = await self._probe(url, "/v1/shards/map", headers)
-            leaders = frozenset(node["id"] for node in json.loads(shard_map.body)["nodes"])
+            body = json.loads(shard_map.body)
+            leaders = frozenset(node["id"] for node in body["nodes"])
             # The first request may have had to open a connection.
             ready = await self._probe(url, "/readyz", headers)
-            seconds = min(shard_map.seconds, ready.seconds) if ready.is_healthy else math.inf
+            # A router has no data, so its distance says nothing about that of a read.
+            is_usable = ready.is_healthy and body.get("shards") != []
+            seconds = min(shard_map.seconds, ready.seconds) if is_usable else math.inf
             found = _Measurement(leaders, seconds)
         self._measurements[url] = found
 

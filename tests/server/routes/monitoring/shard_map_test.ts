@@ -1,5 +1,10 @@
 import { deepEqual, notEqual } from "node:assert/strict";
-import { placedCluster, settle } from "../../../sharding/router/placed_cluster.ts";
+import {
+  join,
+  placedCluster,
+  settle,
+  unplacedCluster,
+} from "../../../sharding/router/placed_cluster.ts";
 import { clientOf } from "../../../support/server/cluster_client.ts";
 
 Deno.test("The shard map names each leader by its identity, after a split and a failure too", async () => {
@@ -21,4 +26,21 @@ Deno.test("The shard map names each leader by its identity, after a split and a 
   cluster.kill("c");
   await cluster.run(2_000);
   deepEqual(await leaders(), [[0, b], [2 ** 30, b], [2 ** 31, undefined]]);
+});
+
+Deno.test("A router's shard map has no shards, but names a leader of its cluster", async () => {
+  await using cluster = await unplacedCluster({ shardCount: 1 });
+  await join(cluster, "r", "router");
+  const mapOf = async (name: string) =>
+    (await clientOf(cluster, { cluster: cluster.member(name).node.cluster })(
+      "GET",
+      "/v1/shards/map",
+    )).body;
+  const [router, follower] = [
+    await mapOf("r"),
+    await mapOf(
+      cluster.names.find((name) => !cluster.member(name).node.cluster.isDataLeader) ?? "",
+    ),
+  ];
+  deepEqual([router.shards, router.nodes.length, router.nodes], [[], 1, follower.nodes]);
 });
