@@ -10,15 +10,21 @@ import { type Clock, noKeyId } from "../env/mod.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
 import { segmentOfObject } from "./damage_notices.ts";
 import { checkTable, fetchManifest, type FetchOptions, fetchSegment } from "./fetched_segment.ts";
-import { segmentsOfHistory } from "./history.ts";
+import { listHistory, readHistory, segmentsOfHistory } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
 import { type ArchiveListing, listArchive } from "./inventory.ts";
 import { getMetadata, isMetadataObject } from "./metadata_object.ts";
-import { ArchiveError, asCorruption, type ObjectDamage as Damage } from "./object_store.ts";
+import {
+  ArchiveError,
+  asCorruption,
+  type ObjectDamage as Damage,
+  type ObjectStore,
+} from "./object_store.ts";
+import type { RestorePoint } from "./restore_points.ts";
 import { covers, gapsOf, restorableSpansOf, type Span } from "./restorable_spans.ts";
 import { findRoute, type Segment, segmentName, segmentsIn } from "./segment.ts";
 import { jobSlices } from "./segment_merge.ts";
-import { gapMarkerName } from "./timeline.ts";
+import { gapMarkerName, longTermNameOf } from "./timeline.ts";
 
 /** Options of a verification. */
 export interface VerifyOptions extends Omit<FetchOptions, "prefix"> {
@@ -124,7 +130,9 @@ export async function verifyArchive(
   const metadataDamage: Damage[] = [];
   if (timeline !== undefined) names.push(`past/${timeline}.json`);
   await inParallel(names.filter(isMetadataObject), readCountMax, async (name) => {
-    await recordDamage(name, metadataDamage, () => getMetadata(store, name)).catch(tolerate(name));
+    await recordDamage(name, metadataDamage, () => checkMetadata(store, name)).catch(
+      tolerate(name),
+    );
   });
   const intact = [...segments.values()].filter((segment) => !damaged.has(segment));
   const { spans, gaps } = coverageOf(listing, intact);
@@ -172,7 +180,9 @@ export async function checkObject(
   const segment = segmentOfObject(name);
   const problems: Damage[] = [];
   if (segment === undefined) {
-    if (isMetadataObject(name)) await recordDamage(name, problems, () => getMetadata(store, name));
+    if (isMetadataObject(name)) {
+      await recordDamage(name, problems, () => checkMetadata(store, name));
+    }
     return problems.at(0)?.reason;
   }
   const folder = segmentName(segment);
@@ -192,6 +202,27 @@ export async function checkObject(
     if (await store.get(mark).catch(asCorruption) !== undefined) return problems[0].reason;
   }
   return undefined;
+}
+
+/**
+ * Reads a metadata object. The restore point of a long-term backup also needs a route to its version: nothing else
+ * shows that the end of that log is missing.
+ *
+ * @throws {ArchiveError}
+ */
+async function checkMetadata(store: ObjectStore, name: string): Promise<void> {
+  const point = await getMetadata<RestorePoint>(store, name);
+  const keptName = longTermNameOf(name);
+  const suffix = `/point/${keptName}`;
+  if (point === undefined || keptName === undefined || !name.endsWith(suffix)) return;
+  const path = name.slice(0, -suffix.length);
+  const { segments } = await listHistory(store, await readHistory(store, path));
+  if (covers(restorableSpansOf(segments), point.version)) return;
+  throw new ArchiveError(
+    "object_damaged",
+    `the kept backup ${path} cannot be restored: put its missing objects back, or delete it ` +
+      "with `ankylo backup expire --drop-timeline`",
+  );
 }
 
 /** Verifies a backup, and sets or removes its marker. */

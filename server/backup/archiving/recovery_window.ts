@@ -16,10 +16,13 @@ import {
   discardMarkerName,
   gapMarkerName,
   gapsOf,
+  getRestorePoint,
+  ifReadable,
   ignoreArchiveError,
   lastDiscardIn,
   listArchive,
   type ListedBackup,
+  longTermNameOf,
   type ManifestCache,
   readInventory,
   type Segment,
@@ -275,6 +278,16 @@ export class RecoveryWindow {
         ? "manifest.json"
         : tables.find(({ name }) => !listing.names.has(backup + name))?.name;
       if (file !== undefined) this.damaged.suspect({ name: backup + file, reason: "" });
+    }
+    for (const kept of inventory) {
+      const label = longTermNameOf(kept.folder);
+      const name = `${kept.folder}point/${label}`;
+      // The point is written last, so a listing that has it is not too stale.
+      if (label === undefined || !listing.names.has(name)) continue;
+      const point = await ifReadable(getRestorePoint(store, kept.folder, label));
+      if (point !== undefined && !covers(kept.restorableSpans, point.version)) {
+        this.damaged.suspect({ name, reason: "" });
+      }
     }
     const timelines = new Set([
       ...listing.histories.values().flatMap((history) => history)
