@@ -125,19 +125,20 @@ export async function openArchive(
   // A past state of the bucket says nothing about the present one.
   if (atMicros === undefined) {
     const { reportFindings } = await import("./archive_findings.ts");
-    reportFindings(
-      io,
-      opened.store,
-      archive && ((isDamage) => tellServer(io, { ...options, target: archive.target }, isDamage)),
-    );
+    const target = archive?.target ?? opened.target;
+    reportFindings(io, opened.store, async (isDamage) => {
+      if (archive === undefined && !io.environment("ANKYLO_URL")) return false;
+      // With --from, the findings may concern another cluster than that one.
+      return await tellServer(io, { ...options, target }, isDamage) && archive !== undefined;
+    });
   }
   return { ...opened, own: archive?.past };
 }
 
 /** Has the archiver look for itself, for a command that may not write to the archive. Returns false if that fails. */
 async function tellServer(io: CliIo, options: TargetOptions, isDamage: boolean): Promise<boolean> {
-  const client = clientOf(io, options);
   try {
+    const client = clientOf(io, options);
     if (!isDamage) await client.json(archivePath("/v1/admin/backups", options));
     else {
       const path = archivePath("/v1/admin/backups", options, { type: "verify" });

@@ -68,6 +68,36 @@ Deno.test("what a command finds in the archive is in the status when it returns"
   }
 });
 
+Deno.test("a kept backup that lacks a log segment is a threat until it is repaired or dropped", async () => {
+  await withFolder(async (archive) => {
+    await withNode(async (run) => {
+      const timeline = await backUp(run);
+      const exitCodes = (...lines: string[]): Promise<number[]> =>
+        Array.fromAsync(lines, async (line) => (await run(line.split(" "))).exitCode);
+      await exitCodes("put k 3", "archive check", "put k 4", "archive check", "backup keep old");
+      const log = filesIn(`${archive}/${timeline}/kept/old/log`).sort();
+      ok(log.length > 1);
+      for (const path of [log[0], log[log.length - 1]]) {
+        for (const reader of ["backup verify", `backup verify --from ${archive}`, "backup list"]) {
+          deepEqual(await exitCodes("backup verify", "status --strict"), [0, 0]);
+          const bytes = Deno.readFileSync(path);
+          Deno.removeSync(path);
+          const expected = [reader === "backup list" ? 0 : 1, 1];
+          deepEqual(await exitCodes(reader, "status --strict"), expected, reader);
+          Deno.writeFileSync(path, bytes);
+        }
+      }
+      Deno.removeSync(log[0]);
+      match(
+        (await run(["backup", "verify"])).stderr,
+        /kept backup \S+kept\/old cannot be restored/,
+      );
+      const drop = `backup expire --yes --drop-timeline ${timeline}/kept/old`;
+      deepEqual(await exitCodes(drop, "status --strict", "backup verify"), [0, 0, 0]);
+    }, { archive });
+  });
+});
+
 Deno.test("damage in a shared archive fails only the cluster whose timeline has it", async () => {
   const folder = await Deno.makeTempDir({ prefix: "ankylo_findings_" });
   const [archive, dataDir] = [`${folder}/archive`, `${folder}/second`];
@@ -146,6 +176,30 @@ Deno.test("backup verify --from says which findings have reached no cluster", as
   // An open request saves the wait for the stopped cluster.
   await requestSurvey(store, timelineOf((await log())[0]));
   match((await verify("Writer")).stderr, /warning: no running cluster has responded.* timeline \d/);
+});
+
+Deno.test("a read-only command with --from tells the cluster in ANKYLO_URL", async () => {
+  using _credentials = exportCredentials(environment);
+  for (const isDeleted of [true, false]) {
+    await using bucket = new MockBucket();
+    const { store } = openStore(bucket.url("Writer"), { environment: (name) => environment[name] });
+    await withNode(async (run) => {
+      await backUp(run);
+      for (const _ of [1, 2, 3]) {
+        await run(["put", "k", "3"]);
+        await run(["archive", "check"]);
+      }
+      const [{ name }] = (await store.list("")).filter(({ name }) => name.includes("/log/"))
+        .slice(-2);
+      await (isDeleted ? store.delete(name) : store.put(name, new Uint8Array(99)));
+      const verify = ["backup", "verify", "--from", bucket.url("Reader")];
+      equal((await cli(verify, { environment })).exitCode, 1);
+      equal((await run(["status", "--strict"])).exitCode, 0);
+      const { exitCode, stderr } = await run(verify, { environment });
+      deepEqual([exitCode, stderr.includes("the cluster verifies it now")], [1, !isDeleted]);
+      await untilHolds(async () => equal((await run(["status", "--strict"])).exitCode, 1));
+    }, { archive: bucket.url("Writer") });
+  }
 });
 
 Deno.test("a refused archive check fails the status, also after a restart, until one passes", async () => {
