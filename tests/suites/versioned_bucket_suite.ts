@@ -115,6 +115,7 @@ export async function checkRecovery(
         const tokens = await asking(run)("token", "list");
         deepEqual(tokens.match(/kept|revoked|rotated/g), ["kept"]);
       }, { accessToken, ...archiveKeyFile && { archiveKeyFile } });
+      deepEqual(await state(), before);
     }
 
     await withNode(async (run, { url }) => {
