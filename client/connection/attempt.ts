@@ -14,6 +14,8 @@ import type { Liveness, SilenceLimits, SilenceWatch } from "./liveness.ts";
 
 /** A program that aborts every call after such a time would otherwise never leave a silent connection. */
 const abortedSilenceMsMin = 200;
+/** Less than any attempt waits before its first probe. */
+const unwatchedMs = 250;
 
 /** One attempt of a request. */
 export class Attempt {
@@ -44,20 +46,25 @@ export class Attempt {
     return (this.#ending ??= new AbortController()).signal;
   }
 
-  /** Cuts the attempt short after a time. */
-  limit(limitMs: number): void {
+  /** Cuts the attempt short after a time or, with `probing`, if its node answers no probe. */
+  limit(limitMs: number, probing?: SilenceLimits & { readonly liveness: Liveness }): void {
+    if (probing === undefined) {
+      this.#timer = host.setTimeout(() => {
+        this.overdue ??= "late";
+        this.#end(new DOMException("The attempt timed out", "TimeoutError"), true);
+      }, limitMs);
+      return;
+    }
+    // Most attempts end before this, and so need only one timer.
     this.#timer = host.setTimeout(() => {
-      this.overdue ??= "late";
-      this.#end(new DOMException("The attempt timed out", "TimeoutError"), true);
-    }, limitMs);
-  }
-
-  /** Cuts the attempt short if its node answers no probe. */
-  watch(liveness: Liveness, limits: SilenceLimits): void {
-    this.#silence = liveness.watch(this.url, limits, (error) => {
-      this.overdue ??= "silent";
-      this.#end(error, true);
-    });
+      const { liveness, probeAfterMs, probeMs } = probing;
+      this.limit(Math.max(1, this.startedAt + limitMs - now()));
+      const limits = { probeAfterMs: probeAfterMs - unwatchedMs, probeMs };
+      this.#silence = liveness.watch(this.url, limits, (error) => {
+        this.overdue ??= "silent";
+        this.#end(error, true);
+      });
+    }, unwatchedMs);
   }
 
   send(transport: Transport, request: HttpRequest): Promise<Reply> {

@@ -183,12 +183,10 @@ export class RetryLoop<Answer> {
     const wantedMs = attemptMsOf(this.#progress) + (this.#request.waitMs ?? 0);
     const leftMs = this.#endsAt - attempt.startedAt;
     const limitMs = Math.max(1, Math.min(leftMs, wantedMs, this.#attemptMsMax));
-    attempt.limit(limitMs);
     // On a congested link probes are slow too, so each round of silence doubles their time.
     const probeMs = probeMsMin * 2 ** Math.floor(this.#progress.silentCount / urls.length);
-    if (liveness && limitMs > probeAfterMs + probeMs) {
-      attempt.watch(liveness, { probeAfterMs, probeMs });
-    }
+    const isProbed = liveness && limitMs > probeAfterMs + probeMs;
+    attempt.limit(limitMs, isProbed ? { liveness, probeAfterMs, probeMs } : undefined);
     return limitMs;
   }
 

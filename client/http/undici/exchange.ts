@@ -9,6 +9,9 @@ import type { OriginPool, Pools } from "./pools.ts";
 import { isRedirect, redirectCountMax, redirected } from "./redirects.ts";
 import { type BodySink, BufferedReply, streamedReply } from "./replies.ts";
 
+/** The URL of the last request. Most go to the same one. */
+let parsed: ReturnType<typeof parse> | undefined;
+
 /** The exchange is its own handler, so that a request allocates few objects. */
 export class PoolExchange implements Exchange, Handler {
   readonly reply: Promise<Reply>;
@@ -89,9 +92,10 @@ export class PoolExchange implements Exchange, Handler {
     }
     try {
       const { url, path, method, headers, body } = this.#request;
-      const { origin, pathname, search } = new URL(url + path);
+      if (url !== parsed?.url || path !== parsed.path) parsed = parse(url, path);
+      const { origin, target } = parsed;
       const options = {
-        path: pathname + search,
+        path: target,
         method: method?.toUpperCase() ?? "GET",
         headers: headerListOf(headers),
         body,
@@ -117,6 +121,11 @@ export class PoolExchange implements Exchange, Handler {
     this.#isWaiting = false;
     this.#pool?.endWait();
   }
+}
+
+function parse(url: string, path: string): Record<"url" | "path" | "origin" | "target", string> {
+  const { origin, pathname, search } = new URL(url + path);
+  return { url, path, origin, target: pathname + search };
 }
 
 /** Gateways may require `Accept` and `User-Agent`. Values are trimmed, because a token may come from a file. */
