@@ -2,6 +2,11 @@ import { equal, ok } from "node:assert/strict";
 import { explore, type Model } from "../shards/explore.ts";
 import { expiry, type Mistake as ExpiryMistake, mistakes as expiryMistakes } from "./expiry.ts";
 import { fencing, type Mistake, mistakes } from "./fencing.ts";
+import {
+  type Mistake as OrderMistake,
+  mistakes as orderMistakes,
+  recordOrder,
+} from "./record_order.ts";
 import { type Mistake as LinkMistake, mistakes as linkMistakes, succession } from "./succession.ts";
 import { isSweep } from "../../support/share.ts";
 
@@ -26,6 +31,14 @@ Deno.test("the model of timeline expiry holds", () => {
 for (const [mistake, expected] of Object.entries(expiryMistakes)) {
   Deno.test(`the model of timeline expiry detects ${mistake}`, () => {
     assertFinds(expiry(mistake === "ignores_window" ? 3 : 0, mistake as ExpiryMistake), expected);
+  });
+}
+
+Deno.test("the model of record order holds", () => assertFinds(recordOrder(), undefined));
+
+for (const [mistake, expected] of Object.entries(orderMistakes)) {
+  Deno.test(`the model of record order detects ${mistake}`, () => {
+    assertFinds(recordOrder(mistake as OrderMistake), expected);
   });
 }
 
