@@ -92,9 +92,9 @@ export const successionBugs: readonly PlantedBug[] = [
   },
   {
     name: "takeover: an unlisted successor obeys earlier takeovers",
-    file: "server/backup/fencing/unlisted.ts",
-    find: "  }\n  return false;",
-    replace: "  }\n  return true;",
+    file: "server/backup/standby/takeover_order.ts",
+    find: "if (!after.some(isSame)) return false;",
+    replace: "if (!after.some(isSame)) return true;",
     tests: unlistedTests,
     filter: "fences no later one",
   },

@@ -29,7 +29,8 @@ import { requireArchive } from "../archiving/mount_check.ts";
 import { abortableStore } from "../abortable_store.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import { adoptRecord, countRecords, isCounted, lineageOf } from "../restore/lineage_records.ts";
-import { followsRecord, type Unlisted, unlistedIn, watchedTimelines } from "./unlisted.ts";
+import { isLaterTakeover, isTimelineOf } from "../standby/takeover_order.ts";
+import { type Unlisted, unlistedIn, watchedTimelines } from "./unlisted.ts";
 import { WatchHistory } from "./watch_history.ts";
 
 /** Dependencies of a {@linkcode PromotionWatch}. */
@@ -264,7 +265,7 @@ export class PromotionWatch {
         if (record === undefined) break;
         const isOpen = this.#concerns(record)
           ? !(record.isIndirect && await this.#isCounted(store, record))
-          : await this.#isLaterRecovery(store, { ...record, number });
+          : await this.#isLaterRecovery(store, record);
         if (isOpen) return await this.#investigate({ ...record, target, number });
         this.#pass(timeline, number);
       }
@@ -286,12 +287,12 @@ export class PromotionWatch {
   ): Promise<FoundPromotion | undefined> {
     const { state } = this.#node.machine;
     const related = await lineageOf(store, state);
-    this.#related = related.map(({ name }) => name);
+    const timelines = this.#related = related.map(({ name }) => name);
     if (!isPromoted && related.length > 0) {
       await this.#countOnce(store, { source: related[0].name, lateTimeline });
     }
     const ownIds = clusterIdsOf(state);
-    const isOwnPromotion = ({ successorId, promotedAt }: PromotionRecord): boolean =>
+    const isOwn = ({ successorId, promotedAt }: PromotionRecord): boolean =>
       ownIds.includes(successorId) && promotedAt === state.standby?.parent?.promotedAt;
     const found = await Promise.all(related.map(async (one): Promise<FoundPromotion[]> => {
       const timeline = one.name;
@@ -300,10 +301,11 @@ export class PromotionWatch {
         const read = await getPromotion(store, { timeline, number });
         if (read === undefined) return [];
         const record = adoptRecord(read, { ...one, since });
+        const theirs = related.findLast((other) => isTimelineOf(read, other))?.name;
         const isLater = !isPromoted
           ? !await this.#isCounted(store, read)
           : !ownIds.includes(read.successorId) &&
-            await followsRecord(store, { timeline, number }, isOwnPromotion);
+            await isLaterTakeover(store, read, { timelines, isOwn, theirs });
         const isOpen = isLater && record.promotedAt > 0 && this.#concerns(record);
         if (isOpen) return [{ ...record, target: this.target, number, isAdopted: true }];
         this.#pass(timeline, number);
@@ -334,14 +336,17 @@ export class PromotionWatch {
   /** Tells whether a record is that of a recovery which has followed this cluster's, and may not have seen its timeline. */
   async #isLaterRecovery(
     store: ObjectStore,
-    record: PromotionRecord & { readonly number: number },
+    record: PromotionRecord,
   ): Promise<boolean> {
     const { clusterId } = this.#node.identity;
     const archive = this.#archive;
     const isUnlisted = archive?.isAhead === true || archive?.knownPast !== archive?.past;
     return isUnlisted && record.successorId !== clusterId &&
       this.#concerns({ ...record, writerId: undefined }) &&
-      await followsRecord(store, record, ({ successorId }) => successorId === clusterId);
+      await isLaterTakeover(store, record, {
+        timelines: this.#watched,
+        isOwn: ({ successorId }) => successorId === clusterId,
+      });
   }
 
   /** Passes over a record, and has that committed at once: a later process may judge it differently. */

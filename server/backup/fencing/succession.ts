@@ -263,7 +263,7 @@ export class Succession {
     const { formerClusterIds: formerIds, standby } = machine.state;
     const announcement = { ...this.#announcement, ...cause === "switchover" && { switchoverId } };
     const takeover: Takeover = {
-      ...{ kind: "promotion", timeline, version, successorId },
+      ...{ kind: "promotion", timeline, version, successorId, formerIds },
       ...{ at: promotedAt, now: this.#config.replica.versionNow },
     };
     const recordIn = async (target: string): Promise<readonly PromotionRecord[]> => {
@@ -274,7 +274,7 @@ export class Succession {
       });
       const record = { timeline, version, promotedAt, successorId, ...announcement };
       const others = await putPromotion(store, record, formerIds);
-      await fenceRelatives(store, { takeover, announcement, formerIds });
+      await fenceRelatives(store, { takeover, announcement });
       return others;
     };
     const recordInPrevious = async (target: string): Promise<void> => {
@@ -332,7 +332,7 @@ export class Succession {
     const now = this.#config.replica.versionNow;
     await fenceRelatives(store, {
       takeover: { kind: "recovery", timeline: replaced.name, version: 0, at, now, successorId },
-      ...{ announcement: this.#announcement, formerIds: [] },
+      announcement: this.#announcement,
       survivor: { clusterId: replaced.clusterId, nodeId: state.members.at(0)?.nodeId },
     });
   }

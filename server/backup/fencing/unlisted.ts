@@ -15,12 +15,7 @@
  *
  * @module
  */
-import {
-  creationSecondOf,
-  getPromotion,
-  type ObjectStore,
-  type PromotionRecord,
-} from "../../../storage/mod.ts";
+import { creationSecondOf } from "../../../storage/mod.ts";
 import {
   archiveOf,
   type ArchiveState,
@@ -64,17 +59,4 @@ export function watchedTimelines(archive: ArchiveState): readonly string[] {
   const { past, knownPast, began: { reason, origin, earlier = [] } } = archive;
   const isUnlistedClone = reason === "cloned" && origin !== undefined && knownPast !== past;
   return isUnlistedClone ? [past, origin, ...earlier] : timelinesOf(archive);
-}
-
-/** Tells whether a timeline has a matching record before a number. @throws {ArchiveError} */
-export async function followsRecord(
-  store: ObjectStore,
-  { timeline, number }: { readonly timeline: string; readonly number: number },
-  isMatch: (record: PromotionRecord) => boolean,
-): Promise<boolean> {
-  for (let earlier = number - 1; earlier > 0; earlier--) {
-    const record = await getPromotion(store, { timeline, number: earlier });
-    if (record !== undefined && isMatch(record)) return true;
-  }
-  return false;
 }

@@ -28,8 +28,7 @@ import {
 import { storedHandover } from "../policy/inheritance.ts";
 
 /** A timeline of the lineage of a restored cluster. */
-export interface RelatedTimeline {
-  readonly name: string;
+export interface RelatedTimeline extends ListedTimeline {
   readonly isSource: boolean;
   /** True if it descends from a copy that the cluster does not descend from. */
   readonly isBeyondCopy: boolean;
@@ -38,7 +37,11 @@ export interface RelatedTimeline {
 /** Each costs a request per check, and an entry in the cluster's `decidedCounts`. */
 const timelineCountMax = 32;
 
-/** Returns the lineage of a cluster, its source first; nothing if the archive has a timeline of its own. @throws {ArchiveError} */
+/**
+ * Returns the lineage of a cluster, its source first; nothing if the archive lacks it, or has a timeline of its own.
+ *
+ * @throws {ArchiveError}
+ */
 export async function lineageOf(
   store: ObjectStore,
   state: MetaState,
@@ -54,7 +57,11 @@ export async function lineageOf(
     ownIds.includes(record.clusterId ?? "") && startOf(record) >= promotedAt;
   if (records.some(isOwn)) return [];
   const source = sources.find((one) => records.some(({ name }) => name === one)) ?? sources[0];
-  return relatedTo(source, records);
+  const related = relatedTo(source, records);
+  // The count of an archive that lacks the lineage must not stand for that of another archive.
+  const isKnown = related.some(({ name }) => records.some((record) => record.name === name)) ||
+    await getPromotion(store, { timeline: source, number: 1 }) !== undefined;
+  return isKnown ? related : [];
 }
 
 /**
@@ -140,7 +147,7 @@ function relatedTo(source: string, records: readonly ListedTimeline[]): RelatedT
     .filter((theirs) => theirs.some(isOurs))
     .slice(0, timelineCountMax)
     .map((theirs) => ({
-      name: theirs[0].name,
+      ...theirs[0],
       isSource: theirs[0].name === source,
       isBeyondCopy: theirs.some((one) => lineage.isCopy(one) && !isOurs(one)),
     }));

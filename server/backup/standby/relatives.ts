@@ -18,6 +18,7 @@ import {
   putPromotion,
   startOf,
 } from "../../../storage/mod.ts";
+import { isTimelineOf, recordsAround } from "./takeover_order.ts";
 import { writtenEnd } from "./timeline_end.ts";
 
 /** A cluster's claim to replace the writer of a timeline. */
@@ -34,6 +35,8 @@ export interface Takeover {
   /** Set for one that has yet to happen. All that the archive has precedes it, whatever the clocks say. */
   readonly isPlanned?: boolean;
   readonly successorId: string;
+  /** The IDs that the successor had before forced recoveries that followed the takeover. */
+  readonly formerIds?: readonly string[];
 }
 
 /** A timeline whose cluster must not accept writes after a takeover. */
@@ -76,8 +79,11 @@ export async function findRelatives(store: ObjectStore, takeover: Takeover): Pro
     (record === replaced || record.clusterId !== takeover.successorId) &&
     lineage.chain(record).at(-1)?.name === ours.at(-1)?.name
   );
+  const later = takeover.isPlanned ? [] : await begunLater(store, takeover, related);
+  const isEarlier = (record: ListedTimeline): boolean =>
+    startOf(record) < takeover.at && !lineage.chain(record).some((one) => later.includes(one));
   const candidates = related.filter((record) =>
-    takeover.isPlanned || startOf(record) < takeover.at || ours.includes(record)
+    takeover.isPlanned || isEarlier(record) || ours.includes(record)
   );
   const relatives = await Promise.all(
     candidates.map((record) => inspect(record, { store, takeover, lineage, ours, records })),
@@ -104,15 +110,14 @@ export async function findRelatives(store: ObjectStore, takeover: Takeover): Pro
  */
 export async function fenceRelatives(
   store: ObjectStore,
-  { takeover, announcement, survivor, formerIds }: {
+  { takeover, announcement, survivor }: {
     readonly takeover: Takeover;
     readonly announcement: Pick<PromotionRecord, "successor" | "recordedAt" | "switchoverId">;
     /** The node of a recovery, and the cluster in which it had that ID. */
     readonly survivor?: { readonly clusterId?: string; readonly nodeId?: number };
-    readonly formerIds: readonly string[] | undefined;
   },
 ): Promise<void> {
-  const { kind, at: promotedAt, successorId } = takeover;
+  const { kind, at: promotedAt, successorId, formerIds } = takeover;
   const addressed = (await findRelatives(store, takeover))
     .filter(({ isSpared, continuesReplaced }) =>
       !isSpared && (kind === "recovery" || !continuesReplaced)
@@ -133,6 +138,21 @@ export async function fenceRelatives(
 /** The log of an idle cluster may begin at its last write, long before the timeline was created. */
 export function firstUseOf(record: ListedTimeline): number {
   return Math.max(startOf(record), creationSecondOf(record.name) || 0);
+}
+
+/** Returns the timelines of the takeovers whose records follow this one's, even if their clocks are behind. */
+async function begunLater(
+  store: ObjectStore,
+  { kind, at, successorId, formerIds = [] }: Takeover,
+  related: readonly ListedTimeline[],
+): Promise<ListedTimeline[]> {
+  const ownIds = [successorId, ...formerIds];
+  const { after } = await recordsAround(store, {
+    timelines: related.map(({ name }) => name),
+    isOwn: (one) =>
+      ownIds.includes(one.successorId) && (kind === "recovery" || one.promotedAt === at),
+  });
+  return related.filter((timeline) => after.some((record) => isTimelineOf(record, timeline)));
 }
 
 async function inspect(

@@ -1,5 +1,5 @@
 /**
- * A model of two simultaneous takeovers (`server/backup/fencing/takeover_order.ts`), explored exhaustively.
+ * A model of two simultaneous takeovers (`server/backup/standby/takeover_order.ts`), explored exhaustively.
  *
  * Each successor adds a record to three timelines, in any order. A record that the other has overwritten is added late.
  * Until a successor has written its own timeline, it obeys a takeover whose record follows its own. Successor 0 has

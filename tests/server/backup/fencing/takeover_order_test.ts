@@ -1,0 +1,132 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { ArchiveError, takeoversOf } from "../../../../storage/mod.ts";
+import {
+  onlyRecords,
+  recover,
+  restore,
+  settledTimeline,
+  stop,
+} from "../../../sim/switchover/offline_tools.ts";
+import type { Site, Sites } from "../../../sim/switchover/sites.ts";
+import { scenario, write } from "../switchover/pair.ts";
+import {
+  assertServesAfterRestart,
+  isFenced,
+  openStandby,
+  promote,
+  reportsRival,
+} from "./failover.ts";
+
+/** Returns a hook that lets a successor write only its records, and that for one timeline only after a promise. */
+function delaying(timeline: string, until: Promise<unknown>): Site["beforeArchiveCall"] {
+  return async (method, name) => {
+    await onlyRecords(method, name);
+    if (name.startsWith(`promoted/${timeline}`) && name.endsWith("-2.json")) await until;
+  };
+}
+
+async function assertSplitBrain(sites: Sites, successors: readonly Site[]): Promise<void> {
+  await sites.clock.sleep(10_000);
+  for (const site of successors) site.beforeArchiveCall = undefined;
+  deepEqual(successors.map(isFenced), [false, false]);
+  await sites.until(() => successors.every(reportsRival), 120_000);
+}
+
+scenario(
+  "promotions whose records have opposite orders do not fence each other",
+  {},
+  async (pair) => {
+    const { sites, east } = pair;
+    const earlier = await settledTimeline(sites, east);
+    const primary = await recover(sites, east);
+    const followed = await settledTimeline(sites, primary);
+    const [first, second] = [await openStandby(sites, primary), await openStandby(sites, primary)];
+    stop(primary);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    first.beforeArchiveCall = delaying(earlier, promise);
+    second.beforeArchiveCall = onlyRecords;
+    const promoted = promote(first, { force: true });
+    await sites.until(async () => (await takeoversOf(sites.store, followed)).length > 0);
+    await promote(second, { force: true });
+    resolve();
+    await promoted;
+    const lastOf = async (timeline: string): Promise<string | undefined> =>
+      (await takeoversOf(sites.store, timeline)).at(-1)?.successor;
+    deepEqual([await lastOf(earlier), await lastOf(followed)], [first.names[0], second.names[0]]);
+    await assertSplitBrain(sites, [first, second]);
+  },
+);
+
+scenario(
+  "a late record does not fence the successor that has addressed its writer",
+  {},
+  async (pair) => {
+    const { sites, east, west } = pair;
+    const followed = await settledTimeline(sites, east);
+    const spare = await openStandby(sites, east);
+    stop(east);
+    spare.archiveFault = "failing";
+    west.beforeArchiveCall = (method, name) =>
+      method === "put" && name.startsWith("promoted/")
+        ? Promise.reject(new ArchiveError("store_unavailable", "Cut"))
+        : Promise.resolve();
+    await promote(west, { force: true });
+    const first = await settledTimeline(sites, west);
+    await sites.clock.sleep(10_000);
+    spare.beforeArchiveCall = onlyRecords;
+    await promote(spare, { force: true });
+    spare.archiveFault = undefined;
+    await sites.until(async () => (await takeoversOf(sites.store, first)).length > 0);
+    west.beforeArchiveCall = undefined;
+    stop(spare);
+    await sites.until(async () => (await takeoversOf(sites.store, followed)).length === 2);
+    await assertServesAfterRestart(sites, spare);
+  },
+);
+
+for (const clockAheadMs of [0, 600_000]) {
+  scenario(`an earlier successor that returns ${clockAheadMs} ms ahead fences no later one`, {
+    west: { clockAheadMs },
+  }, async ({ sites, east, west }) => {
+    const spare = await openStandby(sites, east);
+    stop(east);
+    // It neither follows the first successor, nor learns its time.
+    spare.archiveFault = "failing";
+    await promote(west, { force: true });
+    await settledTimeline(sites, west);
+    stop(west);
+    await promote(spare, { force: true });
+    spare.archiveFault = undefined;
+    await settledTimeline(sites, spare);
+    await sites.clock.sleep(20_000);
+    await west.restart(2_000);
+    await sites.clock.sleep(20_000);
+    equal(await write(spare), "committed");
+    await assertServesAfterRestart(sites, spare);
+  });
+}
+
+for (const isOutdated of [false, true]) {
+  scenario(
+    `a new second archive exposes no copy to an earlier takeover (${isOutdated})`,
+    {},
+    async (pair) => {
+      const { sites, east, west } = pair;
+      const first = await settledTimeline(sites, east);
+      stop(east);
+      await promote(west, { force: true });
+      await settledTimeline(sites, west);
+      stop(west);
+      const limits = { everyMs: 1_000, backlogBytesMax: 2 ** 30, flags: {} };
+      const secondArchive = { target: "s3://new", store: sites.storeOf("s3://new"), ...limits };
+      const restored = await restore(sites, first, {
+        isOutdated,
+        secondArchive,
+        archiveFault: "failing",
+      });
+      await sites.clock.sleep(8_000);
+      restored.archiveFault = undefined;
+      await assertServesAfterRestart(sites, restored);
+    },
+  );
+}
