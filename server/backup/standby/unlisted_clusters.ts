@@ -21,11 +21,11 @@ import {
 export interface UnlistedCluster extends ClusterTrace {
   /** The URL of one of its nodes, if it was promoted or recovered. */
   readonly url?: string;
-  /** True for a restored cluster whose source has gone on after the restore. It has replaced nothing. */
+  /** True for a restored cluster whose source has gone on long after the restore. It has replaced nothing. */
   readonly isTrial: boolean;
 }
 
-/** A successor has not replaced a history that went on for this long after its takeover. */
+/** A cluster has not replaced a history that went on for this long after its takeover or restore. */
 const contestMicros = 3_600_000_000;
 
 /**
@@ -74,7 +74,7 @@ export async function findUnlisted(
     ...ours.map(({ parent }) => parent?.promotedAt ?? 0),
   );
   const restored = traces.filter(({ clusterId }) => !isListed(clusterId))
-    .map((trace) => ({ ...trace, isTrial: end > trace.at }));
+    .map((trace) => ({ ...trace, isTrial: end - contestMicros >= trace.at }));
   const unlisted = [...restored, ...successors].filter(({ timeline, clusterId, at }) =>
     related.has(timeline) && !ownIds.includes(clusterId) && at > since
   );

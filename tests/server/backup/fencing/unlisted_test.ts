@@ -158,22 +158,29 @@ scenario("a promotion names a successor in another archive", {
   deepEqual(unfencedIn(plan), [`${first} unlisted`]);
 });
 
-scenario("a takeover names a trial copy in another archive, without force", {}, async (pair) => {
-  const { sites, east, west } = pair;
-  const timeline = await settledTimeline(sites, east);
-  const at = sites.clock.wallMicros() - 2 * silenceMicrosMax;
-  await putRestoreTrace(sites.store, { timeline, clusterId: "a".repeat(32), at }, 0);
-  await restore(sites, timeline, { archive: "s3://other" });
-  const traces = await restoreTraces(sites.store);
-  deepEqual(traces.map((trace) => trace.at > at), [true], "The old trace is deleted");
-  const named = new RegExp(`the copy ${traces[0].clusterId}`);
-  match((await pair.procedure().plan(west.peer, "http://west")).warnings.join(), named);
-  await sites.clock.sleep(65_000);
-  stop(east);
-  const { refusal, warnings } = await planOf(west);
-  equal(refusal, undefined);
-  match(warnings.join(), named);
-});
+scenario(
+  "a takeover names a copy in another archive, and needs force unless the source has long gone on",
+  {},
+  async (pair) => {
+    const { sites, east, west } = pair;
+    const timeline = await settledTimeline(sites, east);
+    const at = sites.clock.wallMicros() - 2 * silenceMicrosMax;
+    await putRestoreTrace(sites.store, { timeline, clusterId: "a".repeat(32), at }, 0);
+    await restore(sites, timeline, { archive: "s3://other" });
+    const traces = await restoreTraces(sites.store);
+    deepEqual(traces.map((trace) => trace.at > at), [true], "The old trace is deleted");
+    const named = new RegExp(`the copy ${traces[0].clusterId}`);
+    match((await pair.procedure().plan(west.peer, "http://west")).warnings.join(), named);
+    await sites.clock.sleep(65_000);
+    stop(east);
+    const trial = { timeline, clusterId: "b".repeat(32), at: traces[0].at - 2 * 3_600_000_000 };
+    await putRestoreTrace(sites.store, trial, 0);
+    const { refusal, warnings } = await planOf(west);
+    equal(refusal?.code, "unfenced");
+    deepEqual(refusal?.reason.match(/\b[0-9a-f]{32}\b/g), [traces[0].clusterId]);
+    match(warnings.join(), new RegExp(`the copy ${trial.clusterId}`));
+  },
+);
 
 scenario("a standby of an earlier timeline fences an unlisted successor", {}, async (pair) => {
   const { sites, east } = pair;
