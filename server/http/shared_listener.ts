@@ -7,7 +7,10 @@
  *  1. Its responses carry `Connection: close`. Each HTTP/1.1 client reconnects, until the kernel picks another thread.
  *  2. It closes its listener once no such request is in progress, and neither one nor a new connection has arrived for
  *     a while. That closes the connections that were idle all the time, and sends `GOAWAY` over HTTP/2.
- *  3. Streams continue until they end.
+ *  3. Watches continue until they end.
+ *
+ * Step 2 also waits for downloads. After a `GOAWAY`, the runtime closes the socket as soon as the kernel has the last
+ * byte. The client's next flow control frame then resets the connection, which discards the bytes that are unsent.
  *
  * @module
  */
@@ -33,6 +36,8 @@ export interface Traffic {
 export interface SharedListenerOptions extends ApiListenerOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly limits: DrainLimits;
+  /** Tells whether this thread is sending a response in pieces that will end by itself. */
+  hasDownloads(): boolean;
   /** Called when the listener closes. */
   onClosed(): void;
 }
@@ -115,7 +120,7 @@ export class SharedListener {
     drain.checkedAtMs = nowMs;
     const isQuiet = this.#pendingCount === 0 && drain.quietMs > quietMs;
     const isDue = nowMs - drain.startMs >= drainMsMin && (mustClose || drain.hasHttp2);
-    if (isQuiet && isDue) this.close();
+    if (isQuiet && isDue && !this.#options.hasDownloads()) this.close();
   }
 
   /** Closes the listener at once. */

@@ -77,6 +77,11 @@ export class Timeouts {
     return this.#works.filter((work) => work.kind === kind).length;
   }
 
+  /** True while a large response or a list is being sent in pieces. Looks at all work. */
+  get hasDownloads(): boolean {
+    return this.#works.some(({ kind }) => ["answer", "passed body", "stream"].includes(kind));
+  }
+
   /** Returns the callers that have a stream or a watch open. */
   streamingCallers(): Set<TimeLimited["caller"]> {
     const callers = new Set<TimeLimited["caller"]>();

@@ -39,10 +39,15 @@ interface Answer {
   readonly sharedAs?: string;
 }
 
-/** Returns the function by which a front passes requests on. It rejects if the port is full or closed. */
+/**
+ * Returns the function by which a front passes requests on. It rejects if the port is full or closed.
+ *
+ * @param onDownload Called for each response that comes in pieces, with a promise of its end.
+ */
 export function passRequests(
   port: Port,
   requestCount: () => number = () => 0,
+  onDownload?: (sent: Promise<void>) => void,
 ): (request: Request, connection?: Connection) => Promise<Response> {
   const bodies = new PortBodies(port);
   const shared = new Map<string, Response>();
@@ -84,6 +89,7 @@ export function passRequests(
       if (signal.aborted) onLeft();
       const { body, sharedAs, ...init } = await answering;
       if (sharedAs === undefined) {
+        if (body === undefined && sent !== undefined) onDownload?.(sent);
         return new Response(
           body === undefined ? bodies.take(id) : body.length > 0 ? body : null,
           init,

@@ -92,6 +92,7 @@ function run({ protocol, setup, ends, address, tls, limits }: FrontStart): void 
     isOutOfMemory: () => memory.mustDropConnections(clock.monotonicMs()),
     setNoDelay: () => port.note("set_no_delay", address.port),
     logger: () => logger,
+    hasDownloads: () => front.hasDownloads,
     onClosed: () => bodies.listenerClosedAtMs = clock.monotonicMs(),
   });
   const sample = threadSampler(listener, meter, clock);

@@ -29,7 +29,7 @@ export interface FrontsConfig {
   /** If true, they serve all requests whatever the load. */
   readonly isAlways: boolean;
   readonly host: FrontHost;
-  readonly server: Pick<RequestServer, "context" | "bodies" | "admission">;
+  readonly server: Pick<RequestServer, "context" | "bodies" | "admission" | "timeouts">;
   /** Returns the ends of new ports to the further data threads. */
   moreEnds?(): readonly PortEnd[];
 }
@@ -80,6 +80,7 @@ export class Fronts {
       reserve: { fill: () => this.#hasDescriptors, release: () => false },
       clock: { monotonicMs: () => performance.now() },
       limits: demandLimits,
+      hasDownloads: () => this.#config?.server.timeouts.hasDownloads === true,
       onClosed: () => {
         const server = this.#config?.server;
         if (server) server.bodies.listenerClosedAtMs = server.context.clock.monotonicMs();

@@ -17,6 +17,13 @@ export const frontBugs: readonly PlantedBug[] = [
     tests: ["tests/server/threads/handover_test.ts"],
   },
   {
+    name: "a draining thread closes its listener during a download",
+    file: "server/http/shared_listener.ts",
+    find: " && !this.#options.hasDownloads()",
+    replace: "",
+    tests: ["tests/server/threads/handover_test.ts"],
+  },
+  {
     name: "a worker ends although it still serves a stream",
     file: "server/threads/front_worker.ts",
     find: "listener.isClosed && front.isUnused",

@@ -225,6 +225,61 @@ test("a worker that is to stop waits for a slow upload", async (node) => {
   await node.untilCount("front_stopped", 2);
 });
 
+/** Relays to a port, and passes on at most a megabyte per second of its responses. */
+function slowLink(port: number): AsyncDisposable & { readonly port: number } {
+  const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  const relay = async (client: Deno.Conn) => {
+    using near = client;
+    using far = await Deno.connect({ hostname: "127.0.0.1", port });
+    const pace = new TransformStream<Uint8Array, Uint8Array>({
+      async transform(piece, controller) {
+        controller.enqueue(piece);
+        await new Promise((resolve) => setTimeout(resolve, piece.length / 1_000));
+      },
+    });
+    await Promise.allSettled([
+      near.readable.pipeTo(far.writable, { preventCancel: true, preventClose: true }),
+      far.readable.pipeThrough(pace).pipeTo(near.writable),
+    ]);
+  };
+  const relays: Promise<void>[] = [];
+  const accepting = (async () => {
+    for await (const client of listener) relays.push(relay(client));
+  })();
+  return {
+    port: listener.addr.port,
+    async [Symbol.asyncDispose]() {
+      listener.close();
+      await Promise.allSettled([accepting, ...relays]);
+    },
+  };
+}
+
+test("a worker that is to stop waits for slow HTTP/2 downloads", async (node) => {
+  const headers = { authorization: `Bearer ${token}`, "accept-encoding": "identity" };
+  const [valueCount, value] = [8, "x".repeat(900_000)];
+  const connect = () => Deno.createHttpClient({ caCerts: [node.ca], http1: false });
+  using writer = connect();
+  for (let at = 0; at < valueCount; at++) {
+    const init = { client: writer, headers, method: "PUT", body: value };
+    await (await fetch(`${node.process.url}/v1/kv/large/${at}`, init)).text();
+  }
+  const link = slowLink(node.port);
+  node.undo.use(link);
+  const responses = await node.underLoad(8, async () => {
+    await node.untilCount("front_started", 2);
+    // The kernel chooses among three threads.
+    return await Promise.all(Array.from({ length: 12 }, (_, at) => {
+      const accept = at % 2 === 0 ? "application/json" : "application/x-ndjson";
+      const init = { client: node.undo.use(connect()), headers: { ...headers, accept } };
+      return fetch(`https://127.0.0.1:${link.port}/v1/kv?prefix=large/`, init);
+    }));
+  });
+  const texts = await Promise.all(responses.map((response) => response.text()));
+  for (const text of texts) equal(text.split(value).length - 1, valueCount);
+  await node.untilCount("front_stopped", 2);
+});
+
 test("HTTP/2 connections move to the workers and back", async (node) => {
   const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
   const call = async (isOver: () => boolean) => {
