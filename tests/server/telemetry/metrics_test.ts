@@ -124,6 +124,7 @@ const seldom: readonly string[] = [
   "ankylo_standby_delay_seconds",
   "ankylo_standby_excess_lag_seconds",
   "ankylo_thread_restarts_total",
+  "ankylo_thread_stopped",
 ];
 
 async function scrape(server: Server): Promise<ReadonlyMap<string, Family>> {
