@@ -102,6 +102,8 @@ scenario("a standby behind a gap lists at most every five seconds", options, asy
   }
   const log = (await sites.store.list("")).filter(({ name }) => name.includes("/log/"));
   await sites.store.delete(log[log.length - 2].name);
+  // Otherwise the primary would hear of the gap, and close it with a backup.
+  failCalls(east, () => true);
   await west.start("west0");
   await sites.clock.sleep(20_000);
   let count = 0;
@@ -109,6 +111,8 @@ scenario("a standby behind a gap lists at most every five seconds", options, asy
   await sites.clock.sleep(120_000);
   equal((await west.contents()).get("k"), "1");
   ok(count <= 120 / 5, `${count} listings`);
+  failCalls(east, () => false);
+  await sites.until(async () => (await west.contents()).get("k") === "3", 300_000);
 });
 
 scenario(
