@@ -51,6 +51,7 @@ export function scanPage(
     read: (budgetBytes, part) => part ? extend(part, budgetBytes) : begin(budgetBytes),
     isCut: ({ hasMore, entries }) => hasMore && entries.length < limit,
     sizeOf,
+    mayBeShort: true,
   });
 }
 

@@ -299,3 +299,24 @@ Deno.test("values that wait for stalled responses leave work memory to others", 
   stalled.resize(0);
   deepEqual(await statusesOf(h, sent), new Set([200, 504]));
 });
+
+Deno.test("a page is shorter instead of refused if the process cannot hold a full one", async () => {
+  const h = harness({});
+  const written = keys.slice(0, 10);
+  for (const key of written) {
+    await h.send("PUT", `/v1/kv/${key}`, { body: new Uint8Array(valueBytes) });
+  }
+  for (const { admission } of h.servers) {
+    admission.memory.canHold = (sizeBytes) => sizeBytes < 24_000_000;
+  }
+  const pages: string[][] = [];
+  for (let query = "prefix=k"; query !== "";) {
+    const response = await h.send("GET", `/v1/kv?${query}`);
+    const { entries, cursor } = await response.json();
+    equal(response.status, 200);
+    pages.push(entries.map(({ key }: { key: string }) => key));
+    query = cursor ? `cursor=${cursor}` : "";
+  }
+  ok(pages.length > 1);
+  deepEqual(pages.flat(), written);
+});
