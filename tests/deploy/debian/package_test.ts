@@ -51,6 +51,11 @@ const steps: Readonly<Record<string, (run: RootShell) => Promise<void>>> = {
     match(await run(`setpriv --bounding-set -chown ${restore}`), /warning: .*chown -R/);
     const serve = "ankylo serve --data-dir /srv/copy --listen 127.0.0.1:0";
     await rejects(run(`HOME=/tmp setpriv --reuid ankylo ${serve}`), /cannot_start: .*chown -R/);
+    // Its trace in the archive stays root's too. That is empty, and nodes only list it.
+    const unowned = await run(
+      "find /mnt/backup/shop -ignore_readdir_race ! -user ankylo -print -delete",
+    );
+    match(unowned, /^\S+\.restored\n$/);
   },
 
   async "root restores the cluster, and serves it by hand"(run) {
