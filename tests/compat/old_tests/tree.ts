@@ -71,6 +71,9 @@ function addPackages(folder: string, { revision }: Release, paths: readonly stri
   }
   const flags = ["--quiet", "--lock=deno.lock", "--frozen=false"];
   execFileSync(Deno.execPath(), ["cache", ...flags, ...Object.keys(specifiers)], { cwd: folder });
+  // The suites with a lockfile of their own load today's client, which may have new dependencies.
+  const separate = ["--quiet", "--no-config", "--lock=tests/packages.lock", "--frozen=false"];
+  execFileSync(Deno.execPath(), ["cache", ...separate, "client/mod.ts"], { cwd: folder });
 }
 
 function writeBridges(folder: string, paths: readonly string[]): void {
