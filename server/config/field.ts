@@ -10,10 +10,24 @@ export type ConfigValue = string | number | boolean;
 /** The kinds of values. */
 export type ConfigKind = "text" | "choice" | "address" | "integer" | "duration" | "size" | "switch";
 
+/**
+ * Who decides the value of a setting.
+ *
+ * - `local`: each node, because the value describes its machine or applies only at its first start.
+ * - `equal`: each node, but the members compare their values.
+ * - `stored`: the cluster, once an operator has stored a value there. Until then the nodes' own values count.
+ */
+export type ConfigScope = "local" | "equal" | "stored";
+
 /** A configuration field. */
 export interface ConfigField {
   /** The name in a configuration file. Flag and environment name follow from it. */
   readonly name: string;
+  readonly scope: ConfigScope;
+  /** Set on a stored setting that discards data of all members. Without a stored value, their safest one applies. */
+  readonly safest?: "largest";
+  /** Set on a stored setting that has a value for each archive, which `backup policy set` stores. */
+  readonly isBackupPolicy?: true;
   readonly kind: ConfigKind;
   /** The name of the value in help texts. */
   readonly shape: string;

@@ -1,5 +1,5 @@
 /**
- * The table of all configuration fields: names, unit, default, bounds.
+ * The table of all configuration fields: names, scope, unit, default, bounds.
  *
  * `config.ts` reads values by this table, `serve --help` and `help config` print it, and the flags of
  * `serve` come from it.
@@ -65,6 +65,8 @@ type FieldGroup = readonly (ConfigField | UsualField)[];
 const historyFields = [
   {
     name: "retention",
+    scope: "stored",
+    safest: "largest",
     kind: "duration",
     description:
       "how long old versions remain readable; `ankylo retention` overrides it per prefix",
@@ -73,12 +75,14 @@ const historyFields = [
   },
   {
     name: "autovacuum",
+    scope: "stored",
     kind: "switch",
     description: "reclaim dead versions automatically in the background",
     default: treeOptionsDefault.isAutovacuumOn,
   },
   {
     name: "vacuumDeadRatio",
+    scope: "stored",
     kind: "integer",
     shape: "PERCENT",
     description: "percentage of dead bytes at which autovacuum rewrites a file",
@@ -87,6 +91,7 @@ const historyFields = [
   },
   {
     name: "vacuumIoMax",
+    scope: "stored",
     kind: "size",
     description: "vacuum I/O limit in bytes per second; 0 for no limit",
     default: treeOptionsDefault.vacuumIoBytesPerSecond,
@@ -94,6 +99,7 @@ const historyFields = [
   },
   {
     name: "vacuumInterval",
+    scope: "stored",
     kind: "duration",
     description: "interval between autovacuum checks",
     default: nodeOptionsDefault.upkeepMs,
@@ -105,6 +111,7 @@ const historyFields = [
 const storageFields = [
   {
     name: "valueSizeMax",
+    scope: "stored",
     kind: "size",
     description: "maximum size of a value",
     default: nodeOptionsDefault.valueSizeBytesMax,
@@ -112,6 +119,7 @@ const storageFields = [
   },
   {
     name: "storageMemory",
+    scope: "local",
     kind: "size",
     description: "total memory for memtables and the block, metadata and Raft caches; " +
       "by default at most a quarter of the memory limit, up to 1GiB",
@@ -119,12 +127,14 @@ const storageFields = [
   },
   {
     name: "memoryBudget",
+    scope: "local",
     kind: "size",
     description: "total memory for all memtables; by default a share of --storage-memory",
     bounds: [2 * mebibyte, 256 * gibibyte],
   },
   {
     name: "memtableSize",
+    scope: "local",
     kind: "size",
     description: "maximum size of a memtable before it is flushed",
     default: treeOptionsDefault.memtableSizeBytesMax,
@@ -132,18 +142,21 @@ const storageFields = [
   },
   {
     name: "blockCache",
+    scope: "local",
     kind: "size",
     description: "size of the SSTable block cache; by default a share of --storage-memory",
     bounds: [mebibyte, 256 * gibibyte],
   },
   {
     name: "metadataCache",
+    scope: "local",
     kind: "size",
     description: "memory for SSTable indexes and filters; by default a share of --storage-memory",
     bounds: [mebibyte, 256 * gibibyte],
   },
   {
     name: "tableFilesMax",
+    scope: "local",
     kind: "integer",
     description:
       `file descriptors for SSTables; by default ${tableFileCountDefault}, or up to a quarter of ` +
@@ -152,12 +165,14 @@ const storageFields = [
   },
   {
     name: "raftCache",
+    scope: "local",
     kind: "size",
     description: "memory for recent Raft entries; by default a share of --storage-memory",
     bounds: [mebibyte, 256 * gibibyte],
   },
   {
     name: "blockSize",
+    scope: "local",
     kind: "size",
     description: "SSTable block size",
     default: treeOptionsDefault.table.blockSizeBytes,
@@ -165,6 +180,7 @@ const storageFields = [
   },
   {
     name: "compression",
+    scope: "local",
     kind: "choice",
     shape: "METHOD",
     description: "block compression; saves disk space, but slows uncached reads",
@@ -173,6 +189,7 @@ const storageFields = [
   },
   {
     name: "logSizeMax",
+    scope: "local",
     kind: "size",
     description:
       "write-ahead log size that triggers a flush, which bounds recovery time at restart",
@@ -181,6 +198,7 @@ const storageFields = [
   },
   {
     name: "logSegmentSize",
+    scope: "local",
     kind: "size",
     description: `size of a write-ahead log segment; must be a multiple of ${frameAlignmentBytes}`,
     default: nodeLogOptionsDefault.segmentSizeBytes,
@@ -191,6 +209,7 @@ const storageFields = [
 const identityFields = [
   {
     name: "name",
+    scope: "local",
     kind: "text",
     shape: "NAME",
     description: "name of the node, unique in its cluster",
@@ -200,6 +219,7 @@ const identityFields = [
   },
   {
     name: "dataDir",
+    scope: "local",
     kind: "text",
     shape: "DIR",
     description: "data directory; created if it does not exist",
@@ -207,6 +227,7 @@ const identityFields = [
   },
   {
     name: "listen",
+    scope: "local",
     kind: "address",
     description: "listen address of the HTTP API; port 0 picks a free port. A non-loopback " +
       "address requires an access token, --cluster-secret-file, and TLS or --plaintext-tokens",
@@ -214,12 +235,14 @@ const identityFields = [
   },
   {
     name: "peerListen",
+    scope: "local",
     kind: "address",
     description:
       "listen address for peer traffic (default: the API port + 1, or a free port if that is 0)",
   },
   {
     name: "advertise",
+    scope: "local",
     kind: "text",
     shape: "URL",
     description:
@@ -229,11 +252,13 @@ const identityFields = [
   },
   {
     name: "peerAdvertise",
+    scope: "local",
     kind: "address",
     description: "address at which peers reach this node (default: --peer-listen)",
   },
   {
     name: "zone",
+    scope: "local",
     kind: "text",
     shape: "LABEL",
     description:
@@ -246,6 +271,7 @@ const identityFields = [
 const clusterFields = [
   {
     name: "cluster",
+    scope: "local",
     kind: "text",
     shape: "NAME=HOST:PORT,...",
     description:
@@ -258,12 +284,14 @@ const clusterFields = [
   },
   {
     name: "join",
+    scope: "local",
     kind: "address",
     description: "peer address of any member of an existing cluster to join; cannot be combined " +
       "with --cluster",
   },
   {
     name: "bootstrapWait",
+    scope: "local",
     kind: "duration",
     description:
       "how long an empty node waits to be contacted by an existing cluster before it creates " +
@@ -273,6 +301,7 @@ const clusterFields = [
   },
   {
     name: "replaceCluster",
+    scope: "local",
     kind: "text",
     shape: "ID",
     description: "let empty nodes create a cluster although the one with this ID " +
@@ -285,6 +314,7 @@ const clusterFields = [
   },
   {
     name: "firstStart",
+    scope: "local",
     kind: "switch",
     description: "let an empty node create a cluster although it cannot read its archive; " +
       "remove it after the first start",
@@ -292,6 +322,7 @@ const clusterFields = [
   },
   {
     name: "role",
+    scope: "local",
     kind: "choice",
     shape: "ROLE",
     description: "role at first start: a data node stores data and votes, a learner only stores " +
@@ -301,6 +332,7 @@ const clusterFields = [
   },
   {
     name: "heartbeat",
+    scope: "local",
     kind: "duration",
     description: "interval between Raft heartbeats; at most half of --election-timeout",
     default: raftGroupOptionsDefault.heartbeatMs,
@@ -308,6 +340,7 @@ const clusterFields = [
   },
   {
     name: "electionTimeout",
+    scope: "local",
     kind: "duration",
     description: "time without contact from the leader before an election starts; should be the " +
       "same on all nodes; a CPU limit below one core extends the default",
@@ -317,6 +350,7 @@ const clusterFields = [
   },
   {
     name: "clockOffsetMax",
+    scope: "equal",
     kind: "duration",
     description:
       "maximum clock offset from the majority of voters; a node that exceeds it does not lead",
@@ -325,6 +359,7 @@ const clusterFields = [
   },
   {
     name: "leaseReads",
+    scope: "equal",
     kind: "switch",
     description: "serve linearizable reads under a leader lease, without a quorum round trip; " +
       "a virtual machine that is suspended may then serve stale reads",
@@ -332,6 +367,7 @@ const clusterFields = [
   },
   {
     name: "readPolicy",
+    scope: "local",
     kind: "choice",
     shape: "POLICY",
     description: "how to choose the replica for bounded-staleness and eventual reads; local " +
@@ -341,6 +377,7 @@ const clusterFields = [
   },
   {
     name: "peerProtocol",
+    scope: "local",
     kind: "integer",
     description: "highest peer protocol version to use until a later one is finalized; set it to " +
       "the previous release's during a rolling upgrade to keep a downgrade possible",
@@ -349,6 +386,7 @@ const clusterFields = [
   },
   {
     name: "handOver",
+    scope: "local",
     kind: "duration",
     description: "maximum time to wait for leadership transfer at shutdown",
     default: nodeOptionsDefault.handOverMs,
@@ -360,6 +398,7 @@ const clusterFields = [
 const archiveFields = [
   {
     name: "archive",
+    scope: "equal",
     kind: "text",
     shape: "URL",
     description: "destination for backups and continuous log archiving: file:///PATH or " +
@@ -369,6 +408,7 @@ const archiveFields = [
   },
   {
     name: "archiveEvery",
+    scope: "stored",
     kind: "duration",
     description: "interval between log uploads; writes since the last upload are lost if the " +
       "entire cluster is lost",
@@ -377,6 +417,8 @@ const archiveFields = [
   },
   {
     name: "archiveBacklog",
+    scope: "stored",
+    safest: "largest",
     kind: "size",
     description: "maximum log retained for an unreachable archive; exceeding it leaves a gap in " +
       "the archive",
@@ -385,6 +427,8 @@ const archiveFields = [
   },
   {
     name: "backupFull",
+    scope: "stored",
+    isBackupPolicy: true,
     kind: "text",
     shape: "CRON",
     description: "cron schedule of full backups (minute, hour, day, month, weekday, in the " +
@@ -393,6 +437,8 @@ const archiveFields = [
   },
   {
     name: "backupDifferential",
+    scope: "stored",
+    isBackupPolicy: true,
     kind: "text",
     shape: "CRON",
     description:
@@ -401,6 +447,8 @@ const archiveFields = [
   },
   {
     name: "backupIncremental",
+    scope: "stored",
+    isBackupPolicy: true,
     kind: "text",
     shape: "CRON",
     description: "cron schedule of incremental backups (changes since the last backup), or never",
@@ -408,6 +456,8 @@ const archiveFields = [
   },
   {
     name: "backupDrill",
+    scope: "stored",
+    isBackupPolicy: true,
     kind: "text",
     shape: "CRON",
     description: "cron schedule of test restores into a temporary directory, or never",
@@ -415,6 +465,9 @@ const archiveFields = [
   },
   {
     name: "backupKeep",
+    scope: "stored",
+    isBackupPolicy: true,
+    safest: "largest",
     kind: "duration",
     description:
       "point-in-time recovery window; backups and log that it no longer needs are deleted",
@@ -423,6 +476,9 @@ const archiveFields = [
   },
   {
     name: "backupKeepFull",
+    scope: "stored",
+    isBackupPolicy: true,
+    safest: "largest",
     kind: "integer",
     description: "minimum number of full backups to keep, regardless of age",
     default: defaultPolicy.keepFullCount,
@@ -430,6 +486,7 @@ const archiveFields = [
   },
   {
     name: "backupIoMax",
+    scope: "local",
     kind: "size",
     description: "read limit of a full backup in bytes per second; 0 for no limit",
     default: 64 * mebibyte,
@@ -440,6 +497,8 @@ const archiveFields = [
 const linkFields = [
   {
     name: "linkLogMax",
+    scope: "stored",
+    safest: "largest",
     kind: "size",
     description: "maximum size of changes retained for an unreachable linked cluster; exceeding " +
       "it forces a full resynchronization",
@@ -448,6 +507,8 @@ const linkFields = [
   },
   {
     name: "linkRetention",
+    scope: "stored",
+    safest: "largest",
     kind: "duration",
     description: "how long changes and deletions are retained for an unreachable linked cluster",
     default: linkLimitsDefault.awayMs,
@@ -458,6 +519,7 @@ const linkFields = [
 const standbyFields = [
   {
     name: "follow",
+    scope: "equal",
     kind: "text",
     shape: "URL",
     description: "start a new cluster as a read-only standby of this archive, until `ankylo " +
@@ -465,6 +527,7 @@ const standbyFields = [
   },
   {
     name: "delay",
+    scope: "local",
     kind: "duration",
     description:
       "how long a standby waits before applying changes, to protect against operator errors",
@@ -476,6 +539,7 @@ const standbyFields = [
 const securityFields = [
   {
     name: "accessToken",
+    scope: "equal",
     kind: "text",
     shape: "TOKEN",
     description: "API access token; without any token, the API is unauthenticated and " +
@@ -489,6 +553,7 @@ const securityFields = [
   },
   {
     name: "accessTokenFile",
+    scope: "equal",
     kind: "text",
     shape: "FILE",
     description: "file of access tokens, one TOKEN or NAME:TOKEN per line, with # for comment " +
@@ -496,6 +561,7 @@ const securityFields = [
   },
   {
     name: "clusterSecretFile",
+    scope: "equal",
     kind: "text",
     shape: "FILE",
     description: "file containing the shared secret that authenticates members, at least 16 " +
@@ -503,6 +569,7 @@ const securityFields = [
   },
   {
     name: "previousClusterSecretFile",
+    scope: "local",
     kind: "text",
     shape: "FILE",
     description: "file containing the old cluster secret, which is also accepted during a " +
@@ -510,6 +577,7 @@ const securityFields = [
   },
   {
     name: "tlsCert",
+    scope: "equal",
     kind: "text",
     shape: "FILE",
     description:
@@ -517,12 +585,14 @@ const securityFields = [
   },
   {
     name: "tlsKey",
+    scope: "local",
     kind: "text",
     shape: "FILE",
     description: "TLS private key (PEM) for the API; requires --tls-cert",
   },
   {
     name: "plaintextTokens",
+    scope: "local",
     kind: "switch",
     description: "let the API, etcd and peer ports carry access tokens beyond loopback without " +
       "TLS, for a node behind a TLS proxy or in a service mesh",
@@ -530,6 +600,7 @@ const securityFields = [
   },
   {
     name: "peerTlsCert",
+    scope: "equal",
     kind: "text",
     shape: "FILE",
     description: "TLS certificate (PEM) for peer connections; requires --peer-tls-key and " +
@@ -537,18 +608,21 @@ const securityFields = [
   },
   {
     name: "peerTlsKey",
+    scope: "local",
     kind: "text",
     shape: "FILE",
     description: "TLS private key (PEM) for peer connections",
   },
   {
     name: "peerTlsCa",
+    scope: "local",
     kind: "text",
     shape: "FILE",
     description: "CA certificates (PEM) used to verify peers",
   },
   {
     name: "peerTlsMode",
+    scope: "equal",
     kind: "choice",
     shape: "MODE",
     description: "required allows only TLS between members, as does auto with --peer-tls-cert; " +
@@ -558,6 +632,7 @@ const securityFields = [
   },
   {
     name: "certWarning",
+    scope: "local",
     kind: "duration",
     description: "how long before a certificate expires the status and the log warn about it",
     default: 14 * dayMs,
@@ -565,6 +640,7 @@ const securityFields = [
   },
   {
     name: "encryptionKeyFile",
+    scope: "equal",
     kind: "text",
     shape: "FILE",
     description: "keys that encrypt data and archives at rest, one ID:HEX per line (64 hex " +
@@ -572,6 +648,7 @@ const securityFields = [
   },
   {
     name: "archiveKeyFile",
+    scope: "equal",
     kind: "text",
     shape: "FILE",
     description: "separate encryption keys for archives, one per line with the newest first, or " +
@@ -579,6 +656,7 @@ const securityFields = [
   },
   {
     name: "audit",
+    scope: "equal",
     kind: "choice",
     shape: "LEVEL",
     description: "what to record in audit/ in the data directory: admin records admin " +
@@ -589,6 +667,7 @@ const securityFields = [
   },
   {
     name: "auditSizeMax",
+    scope: "local",
     kind: "size",
     description: "maximum size of the audit log; the oldest records are deleted first",
     default: 256 * mebibyte,
@@ -596,6 +675,7 @@ const securityFields = [
   },
   {
     name: "queryPlus",
+    scope: "equal",
     kind: "choice",
     shape: "MEANING",
     description: "meaning of + in query values; use the same on every node",
@@ -604,6 +684,7 @@ const securityFields = [
   },
   {
     name: "corsOrigin",
+    scope: "equal",
     kind: "text",
     shape: "ORIGIN",
     description:
@@ -616,6 +697,7 @@ const securityFields = [
   },
   {
     name: "metricsAuth",
+    scope: "equal",
     kind: "switch",
     description: "require an access token for /metrics",
     default: false,
@@ -631,6 +713,7 @@ export const etcdHistoryBytesDefault = 1_024 * mebibyte;
 const etcdFields = [
   {
     name: "etcdListen",
+    scope: "local",
     kind: "address",
     description:
       "listen address of etcd's v3 API, which is off without it. It uses the tokens and " +
@@ -638,6 +721,7 @@ const etcdFields = [
   },
   {
     name: "etcdAdvertise",
+    scope: "local",
     kind: "text",
     shape: "URL",
     description:
@@ -647,6 +731,8 @@ const etcdFields = [
   },
   {
     name: "etcdHistoryMax",
+    scope: "stored",
+    safest: "largest",
     kind: "size",
     description: "space for versions older than the retention period, which are kept until an " +
       "etcd client compacts them; --etcd-listen raises the default to 1GiB unless --retention is set",
@@ -655,6 +741,7 @@ const etcdFields = [
   },
   {
     name: "etcdClientCa",
+    scope: "equal",
     kind: "text",
     shape: "FILE",
     description: "CA certificates (PEM) that must have signed the certificate of every etcd " +
@@ -663,6 +750,7 @@ const etcdFields = [
   },
   {
     name: "etcdDefaultToken",
+    scope: "equal",
     kind: "text",
     shape: "NAME",
     description: "name of the access token for etcd clients that have no password and no " +
@@ -672,6 +760,7 @@ const etcdFields = [
   },
   {
     name: "etcdConnectionsMax",
+    scope: "local",
     kind: "integer",
     description: "maximum number of connections to the etcd port; further ones are closed",
     default: 4_096,
@@ -684,6 +773,7 @@ const beyondLimit = "excess requests receive 429, but tenants that hold few shar
 const limitFields = [
   {
     name: "requestsMax",
+    scope: "local",
     kind: "integer",
     description: `maximum number of concurrent requests; ${beyondLimit}`,
     // Far more than two cores can serve, and far fewer than would fill the memory.
@@ -692,6 +782,7 @@ const limitFields = [
   },
   {
     name: "memoryLimit",
+    scope: "local",
     kind: "size",
     description: "process memory limit, near which the node sheds load; the cgroup limit or " +
       "physical memory applies if it is lower or this is unset",
@@ -699,6 +790,7 @@ const limitFields = [
   },
   {
     name: "bodyMemoryMax",
+    scope: "local",
     kind: "size",
     description: "total memory for request bodies; excess requests wait, or receive 429",
     // Four of the largest batches by default, and at least one.
@@ -707,6 +799,7 @@ const limitFields = [
   },
   {
     name: "streamsMax",
+    scope: "local",
     kind: "integer",
     description: `maximum number of open NDJSON streams; ${beyondLimit}`,
     default: 256,
@@ -714,6 +807,7 @@ const limitFields = [
   },
   {
     name: "streamIdle",
+    scope: "stored",
     kind: "duration",
     description: "close a stream after its client has not read for this long",
     default: 60 * secondMs,
@@ -721,6 +815,7 @@ const limitFields = [
   },
   {
     name: "cursorsMax",
+    scope: "local",
     kind: "integer",
     description: "maximum number of cursors that pin their own snapshot; further cursors share " +
       "a few pins",
@@ -729,6 +824,7 @@ const limitFields = [
   },
   {
     name: "queryEntriesMax",
+    scope: "stored",
     kind: "integer",
     description: "maximum number of entries that one page, count or grouping may examine; " +
       "larger queries receive 400",
@@ -737,6 +833,7 @@ const limitFields = [
   },
   {
     name: "watchesMax",
+    scope: "local",
     kind: "integer",
     description: `maximum number of open watches, including blocking reads; ${beyondLimit}`,
     default: nodeOptionsDefault.watchCountMax,
@@ -744,6 +841,7 @@ const limitFields = [
   },
   {
     name: "watchLagMax",
+    scope: "stored",
     kind: "duration",
     description: "lag at which a slow watch is reset; until then it pins old versions",
     default: nodeOptionsDefault.watchLagMsMax,
@@ -751,6 +849,7 @@ const limitFields = [
   },
   {
     name: "stopQuorumWait",
+    scope: "local",
     kind: "duration",
     description: "maximum time to keep serving after SIGTERM while a quorum depends on this node",
     default: 0,
@@ -758,6 +857,7 @@ const limitFields = [
   },
   {
     name: "stopTimeout",
+    scope: "local",
     kind: "duration",
     description: "maximum time to finish requests and complete the archives at shutdown",
     default: 10 * secondMs,
@@ -768,6 +868,7 @@ const limitFields = [
 const scalingFields = [
   {
     name: "shards",
+    scope: "local",
     kind: "integer",
     description: "number of shards in a new cluster; must be the same on all initial members. " +
       "Change it later with `ankylo split` and `ankylo merge`",
@@ -776,6 +877,7 @@ const scalingFields = [
   },
   {
     name: "replicas",
+    scope: "local",
     kind: "integer",
     description: "replication factor of a new cluster with several shards; change it later with " +
       "`ankylo rebalance --replicas`",
@@ -784,6 +886,7 @@ const scalingFields = [
   },
   {
     name: "partitionKey",
+    scope: "local",
     kind: "text",
     shape: "tag|whole|segments=N",
     description: "part of a key that determines its shard: tag uses the text in {} or else the " +
@@ -795,6 +898,7 @@ const scalingFields = [
   },
   {
     name: "dataThreads",
+    scope: "local",
     kind: "integer",
     description: "number of threads that divide this node's shards and memory; they use " +
       "consecutive peer ports",
@@ -803,6 +907,7 @@ const scalingFields = [
   },
   {
     name: "httpWorkers",
+    scope: "local",
     kind: "text",
     shape: "N|auto",
     description:
@@ -814,6 +919,7 @@ const scalingFields = [
   },
   {
     name: "httpWorkersAlways",
+    scope: "local",
     kind: "switch",
     description: "serve all requests through the HTTP workers, whatever the load; for tests",
     default: false,
@@ -823,6 +929,7 @@ const scalingFields = [
 const loggingFields = [
   {
     name: "logLevel",
+    scope: "local",
     kind: "choice",
     shape: "LEVEL",
     description: "minimum log level",
@@ -831,6 +938,7 @@ const loggingFields = [
   },
   {
     name: "logFormat",
+    scope: "local",
     kind: "choice",
     shape: "FORMAT",
     description: "log output format",
@@ -839,6 +947,7 @@ const loggingFields = [
   },
   {
     name: "slowRequest",
+    scope: "stored",
     kind: "duration",
     description: "log requests that take at least this long",
     default: secondMs,
@@ -846,12 +955,14 @@ const loggingFields = [
   },
   {
     name: "accessLog",
+    scope: "local",
     kind: "switch",
     description: "log every request; requires --log-level debug",
     default: false,
   },
   {
     name: "diagnosticHeaders",
+    scope: "local",
     kind: "switch",
     description: "always send Ankylo-Node, Ankylo-Shard, Ankylo-Consistency and X-Request-Id",
     default: false,
