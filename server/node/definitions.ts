@@ -4,7 +4,6 @@
  * @module
  */
 export { leaderLayouts } from "../../sharding/cluster/state/member.ts";
-export { reshardOutcomeOf } from "../../sharding/cluster/state/shards_state.ts";
 export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
 export { failurePointText } from "../../sharding/placement/failure_points.ts";
 export { ShardError } from "../../sharding/shard/model/errors.ts";

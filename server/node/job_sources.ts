@@ -7,12 +7,9 @@
  */
 import { type JobState, sumBy } from "../../storage/env/mod.ts";
 import { metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
+import { detailsOf } from "../../sharding/cluster/state/event_details.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
-import {
-  cancelledByOperator,
-  reshardOutcomeOf,
-  shardIdOf,
-} from "../../sharding/cluster/state/shards_state.ts";
+import { shardIdOf } from "../../sharding/cluster/state/shards_state.ts";
 import { missingArchives } from "../backup/policy/inheritance.ts";
 import type { JobKind } from "../backup/archiving/schedule.ts";
 import type { JobName } from "./background_jobs.ts";
@@ -112,9 +109,10 @@ function reshardingState({ machine: { state }, control, shards, trees }: NodePar
   const job = state.shards?.job;
   if (job === undefined) {
     if (!control.isMetaLeader || state.shards === undefined) return {};
-    const last = state.events.findLast((event) => reshardOutcomeOf(event) !== undefined);
-    const hasFailed = last !== undefined && reshardOutcomeOf(last) === "aborted" &&
-      !last.reason.endsWith(cancelledByOperator) &&
+    const last = state.events.findLast(({ kind }) => kind === "split" || kind === "merge");
+    if (last === undefined) return {};
+    const { outcome, isByOperator } = detailsOf(last);
+    const hasFailed = outcome === "aborted" && !isByOperator &&
       control.nowMicros() - last.atMicros < abortShownMicros;
     return hasFailed ? { failure: last.reason } : {};
   }

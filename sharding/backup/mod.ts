@@ -46,6 +46,7 @@ export {
   sourceTimeline,
   wasRestored,
 } from "../cluster/state/meta_state.ts";
+export { detailsOf } from "../cluster/state/event_details.ts";
 export {
   archiveOf,
   type ArchiveState,

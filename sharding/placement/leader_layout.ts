@@ -10,6 +10,7 @@
  * @module
  */
 import { type ClusterParts, shardsOf } from "../cluster/parts.ts";
+import { detailsOf } from "../cluster/state/event_details.ts";
 import { isThread } from "../cluster/state/machines.ts";
 import type { ClusterEvent, LeaderChoice, LeaderLayoutView } from "../cluster/state/member.ts";
 import { isLeaderOrder, type MetaState } from "../cluster/state/meta_state.ts";
@@ -67,6 +68,6 @@ export function recentOrder({ events }: MetaState, nowMicros: number): ClusterEv
   return Math.abs(nowMicros - order.atMicros) < orderedMicros ? order : undefined;
 }
 
-function setsLayout({ kind, reason }: ClusterEvent): boolean {
-  return kind === "settings" && reason.includes('"leaderLayout"');
+function setsLayout(event: ClusterEvent): boolean {
+  return event.kind === "settings" && detailsOf(event).settings?.leaderLayout !== undefined;
 }

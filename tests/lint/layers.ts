@@ -55,7 +55,7 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/shard/leases"],
   ["sharding/shard/writes"],
   ["sharding/shard"],
-  ["sharding/cluster/state"],
+  ["sharding/cluster/state", "sharding/legacy/event_reasons.ts"],
   ["sharding/cluster/directory"],
   ["sharding/cluster/bootstrap"],
   ["sharding/cluster"],

@@ -463,7 +463,9 @@ export class LogShipping {
     const { target, began } = claim.state;
     const isGap = this.#mayHaveSegments || from > began.at || began.parent !== undefined;
     const text = `${target} has a permanent gap from ${timeOf(from)} to ${timeOf(to)}: ${reason}`;
-    const event = isGap ? eventOf("archive_gap", text) : undefined;
+    const event = isGap
+      ? { ...eventOf("archive_gap", text), details: { archive: target } }
+      : undefined;
     await claim.commit({ position: to, discardedThrough: to }, event);
     this.#position = to;
     this.#upload = undefined;

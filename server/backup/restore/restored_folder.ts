@@ -227,7 +227,7 @@ async function createCluster(
 ): Promise<void> {
   const { folder, to, disk, clock, random, dataDirectory } = request;
   const groupIds = dataGroupIds({ role: "data", ...layout });
-  // `sourceTimeline` parses this text.
+  // Members of release 0.6.0 find the timeline in this text.
   const reason = `from a restore to ${new Date(to / 1_000).toISOString()} of timeline ${folder}`;
   const decidedCounts = request.isOutdated ? {} : await earlierTakeovers(request);
   await MetaMachine.begin(
@@ -235,7 +235,11 @@ async function createCluster(
     {
       ...restoredMetaState(
         reason,
-        { windowEnd: abandoned.before, atMicros: clock.wallMicros() },
+        {
+          windowEnd: abandoned.before,
+          restoredTimeline: timelineOf(folder),
+          atMicros: clock.wallMicros(),
+        },
         request.configuration,
       ),
       ...Object.keys(decidedCounts).length > 0 && { fencing: { decidedCounts } },

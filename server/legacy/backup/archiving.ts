@@ -3,12 +3,12 @@
  *
  * @module
  */
-import type { ArchiveState, MetaState } from "../../../sharding/backup/mod.ts";
+import { type ArchiveState, detailsOf, type MetaState } from "../../../sharding/backup/mod.ts";
 
 /** Returns the time of an archive's last gap, or 0. Before release 0.6.0, only an event records it. */
 export function lastGapEventMicros({ events }: Pick<MetaState, "events">, target: string): number {
-  return events.findLast(({ kind, reason }) =>
-    kind === "archive_gap" && reason.startsWith(`${target} `)
+  return events.findLast((event) =>
+    event.kind === "archive_gap" && detailsOf(event).archive === target
   )?.atMicros ?? 0;
 }
 

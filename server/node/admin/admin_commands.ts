@@ -15,11 +15,7 @@ import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { changeAccess } from "../../../sharding/cluster/access_calls.ts";
 import { goneFrom } from "../../../sharding/cluster/peer_book.ts";
 import { onlyHeldBy } from "../../../sharding/cluster/state/placement_state.ts";
-import {
-  cancelledByOperator,
-  dataGroupId,
-  shardIdOf,
-} from "../../../sharding/cluster/state/shards_state.ts";
+import { dataGroupId, shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
 import type { ClusterKeeper } from "./keeper.ts";
 import { idsCalled, machineOf, votingMembers } from "../../../sharding/cluster/state/machines.ts";
 import {
@@ -125,7 +121,11 @@ export async function runAdminCommand(
     case "cancel": {
       const only = command.only ?? (state.shards?.job === undefined ? "moves" : "split");
       if (only === "moves") return await cancelMoves(parts, options);
-      const change = { step: "cancel", reason: cancelledByOperator } as const;
+      const change = {
+        step: "cancel",
+        reason: "an operator has cancelled it",
+        isByOperator: true,
+      } as const;
       return await proposeMeta(parts, { kind: "shards", change }, options);
     }
     case "give_up":

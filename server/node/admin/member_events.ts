@@ -8,6 +8,7 @@
  */
 import { PeriodicTask } from "../../../storage/env/mod.ts";
 import type { ClusterParts } from "../../../sharding/cluster/parts.ts";
+import { detailsOf } from "../../../sharding/cluster/state/event_details.ts";
 import type { ClusterEvent, Member } from "../../../sharding/cluster/state/member.ts";
 import type { EventText } from "../../../sharding/cluster/state/meta_state.ts";
 import { electionWaitMs } from "../../../consensus/definitions.ts";
@@ -40,7 +41,6 @@ const quorumLossMsMin = 10_000;
 const repeatMs = 5_000;
 /** Members record a past outage in the order of their ids, so that the first one's event stops the others. */
 const turnMs = 2_000;
-const noQuorum = " while the cluster had no quorum";
 /** After these, a name belongs to a member that has not been lost. */
 const resetKinds: ReadonlySet<ClusterEvent["kind"]> = new Set([
   "member_found",
@@ -106,12 +106,18 @@ export class MemberEvents extends PeriodicTask {
     const isRecorded = this.#lostMembers().has(name);
     const outage = this.#outages.get(name);
     if (isReachable(this.#parts, member.nodeId)) {
-      if (isRecorded) this.#tell("member_found", name, `it is connected to ${identity.nodeName}`);
+      if (isRecorded) {
+        this.#tell({
+          kind: "member_found",
+          node: name,
+          reason: `it is connected to ${identity.nodeName}`,
+        });
+      }
     } else if (!isRecorded && outage !== undefined && nowMs - outage.startMs >= lostAfterMs) {
       const reason = `${identity.nodeName} has had no connection to it for ${
         secondsOf(nowMs - outage.startMs)
       }`;
-      this.#tell("member_lost", name, reason);
+      this.#tell({ kind: "member_lost", node: name, reason, details: {} });
     }
   }
 
@@ -126,11 +132,13 @@ export class MemberEvents extends PeriodicTask {
       // If this node was the lost one, the others were never away.
       const isExplained = machine.state.events.some((event) =>
         event.sequence >= sequence && event.kind === "member_lost" &&
-        (event.node === name || (event.node === nodeName && !event.reason.endsWith(noQuorum)))
+        (event.node === name || (event.node === nodeName && !detailsOf(event).hadNoQuorum))
       );
       if (!isExplained) {
-        const reason = `${nodeName} had no connection to it for ${secondsOf(endMs - startMs)}`;
-        this.#tell("member_lost", name, reason + noQuorum);
+        // Members of release 0.6.0 recognize such an event by its last words.
+        const reason = `${nodeName} had no connection to it for ${secondsOf(endMs - startMs)}` +
+          " while the cluster had no quorum";
+        this.#tell({ kind: "member_lost", node: name, reason, details: { hadNoQuorum: true } });
       }
     }
     this.#outages.delete(name);
@@ -149,13 +157,13 @@ export class MemberEvents extends PeriodicTask {
     return lost;
   }
 
-  #tell(kind: "member_lost" | "member_found", node: string, reason: string): void {
+  #tell(event: Omit<EventText, "groupId" | "term">): void {
     const nowMs = this.#parts.clock.monotonicMs();
     for (const [name, atMs] of this.#recordedAtMs) {
       if (nowMs - atMs >= repeatMs) this.#recordedAtMs.delete(name);
     }
-    this.#recordedAtMs.set(node, nowMs);
-    this.#record({ kind, node, groupId: 0, term: 0, reason });
+    this.#recordedAtMs.set(event.node, nowMs);
+    this.#record({ ...event, groupId: 0, term: 0 });
   }
 }
 

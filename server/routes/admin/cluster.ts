@@ -9,6 +9,7 @@ import {
   type ClusterAdmin,
   type ClusterEvent,
   type ClusterView,
+  detailsOf,
   groupTitle,
   layoutCauses,
   leaderLayouts,
@@ -17,7 +18,6 @@ import {
   type MemberView,
   type PreviewedCommand,
   type RecoveryView,
-  reshardOutcomeOf,
   shardsText,
   sumOf,
 } from "../../node/mod.ts";
@@ -503,6 +503,6 @@ function eventObject(event: ClusterEvent, shardCount: number) {
     groupName: group === 0 ? "" : groupTitle(group, { shardCount }),
     term,
     reason: shownReason(event),
-    outcome: reshardOutcomeOf(event) ?? null,
+    outcome: detailsOf(event).outcome ?? null,
   };
 }

@@ -9,6 +9,7 @@
  *
  * @module
  */
+import { detailsOf } from "./event_details.ts";
 import { machineCount, votingMembers } from "./machines.ts";
 import type { AcceptedPoint, ClusterEvent, ExpectedLayout, Member } from "./member.ts";
 import { dataMembers } from "./placement_state.ts";
@@ -128,17 +129,17 @@ export function recordOfAcceptance(
  * earlier events, a founder counts as a data node, and none adds a zone.
  */
 function removedBy({ events, leaving, members }: LayoutState, at: number): Member[] {
-  const { kind, node, reason } = events[at];
+  const { kind, node } = events[at];
   const known = kind === "remove" && leaving.findLast(({ name }) => name === node);
   if (known) return [known];
-  const listed = kind === "recovered" ? /; given up: (?!nobody$)(.+)/.exec(reason)?.[1] : undefined;
-  const names = kind === "remove" ? [node] : listed?.split(", ") ?? [];
+  if (kind !== "remove" && kind !== "recovered") return [];
+  const names = kind === "remove" ? [node] : detailsOf(events[at]).removedNames ?? [];
   const [model] = votingMembers(members);
   return names.flatMap((name): Member[] => {
     const arrival = events.slice(0, at).findLast((one) =>
       one.node === name && ["add", "join", "promote"].includes(one.kind)
     );
-    const role = arrival?.kind === "join" ? /^as (\w+)/.exec(arrival.reason)?.[1] : "data";
+    const role = arrival?.kind === "join" ? detailsOf(arrival).role : "data";
     const [, machine] = /^(.+)\.\d+$/.exec(name) ?? [];
     const isThread = names.includes(machine) || events.some((one) => one.node === machine) ||
       members.some((one) => one.name === machine);
@@ -165,8 +166,8 @@ function workingSizeOf(members: readonly Member[], events: readonly ClusterEvent
 }
 
 /** Tells whether an event adds a node. One that has lost its data joins in its own place. */
-function isArrival({ kind, reason }: ClusterEvent): boolean {
-  return kind === "promote" || (kind === "join" && !reason.includes("its data was lost"));
+function isArrival(event: ClusterEvent): boolean {
+  return event.kind === "promote" || (event.kind === "join" && !detailsOf(event).isRejoin);
 }
 
 function largerOf(left: LayoutSize, right: LayoutSize): LayoutSize {

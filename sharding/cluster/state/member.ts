@@ -335,8 +335,30 @@ export interface ClusterEvent {
   /** The id of the group concerned; 0 for none. */
   readonly groupId: number;
   readonly term: number;
-  /** The reason, as text. */
+  /** The reason, as text for operators. */
   readonly reason: string;
+  /** Read it with `detailsOf`. May be absent if the event was stored before cluster version 20. */
+  readonly details?: EventDetails;
+}
+
+/** The facts of an event on which decisions depend. Each field names the kinds of event that have it. */
+export interface EventDetails {
+  /** `join`: the member's role. */
+  readonly role?: Member["role"];
+  /** `join`: the node had lost its data, and replaces the member of the same name. */
+  readonly isRejoin?: true;
+  /** `recovered`: the members that a forced recovery of the meta group has removed. */
+  readonly removedNames?: readonly string[];
+  /** `settings`: the new values. */
+  readonly settings?: Partial<ClusterSettings>;
+  /** `split`, `merge`: set in the last event of a job. */
+  readonly outcome?: "completed" | "aborted";
+  /** `split`, `merge`: an operator has aborted the job. */
+  readonly isByOperator?: true;
+  /** `member_lost`: the outage was recorded after its end, because the cluster had no quorum. */
+  readonly hadNoQuorum?: true;
+  /** `archive_gap`: the archive's target. */
+  readonly archive?: string;
 }
 
 /** Removes a member. The replicas of a live one are copied first, unless the removal is forced. */

@@ -12,6 +12,7 @@
  */
 import { type NodeId, protocolVersionMax } from "../../../consensus/mod.ts";
 import { CodedError, UnknownFormatError } from "../../../storage/env/mod.ts";
+import { restoredTimelineFromReason } from "../../legacy/event_reasons.ts";
 import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
 import { afterForcedRecovery, type ArchiveChange, withArchive } from "./archive_state.ts";
 import {
@@ -115,6 +116,8 @@ export interface MetaState extends RoleState {
   readonly recoveredVersion?: number;
   /** Set by an offline restore. Earlier releases record only an event, which later ones displace. */
   readonly isRestored?: true;
+  /** The source of an offline restore. Read it with `sourceTimeline`. Releases up to 0.6.0 record only an event. */
+  readonly restoredTimeline?: string;
   /** Only release 0.6.0 reads it: see `sharding/legacy/feature_records.ts`. */
   readonly features?: readonly string[];
   /** The cluster version (`cluster_version.ts`). Absent until this release has created or started the cluster. */
@@ -300,7 +303,9 @@ export const emptyMetaState: MetaState = {
 /** Returns the state of a new cluster with restored data. Its first leader writes the members. */
 export function restoredMetaState(
   reason: string,
-  { windowEnd, atMicros }: Pick<MetaState, "windowEnd"> & Pick<ClusterEvent, "atMicros">,
+  { windowEnd, restoredTimeline, atMicros }:
+    & Pick<MetaState, "windowEnd" | "restoredTimeline">
+    & Pick<ClusterEvent, "atMicros">,
   { settings, quotas, tokens, namingKey }: Configuration = {
     ...nothingImported,
     tokens: [],
@@ -310,6 +315,7 @@ export function restoredMetaState(
   const state: MetaState = {
     ...emptyMetaState,
     isRestored: true,
+    ...restoredTimeline !== undefined && { restoredTimeline },
     windowEnd,
     settings,
     ...quotas.length + tokens.length > 0 && { access },
@@ -329,10 +335,11 @@ export function clusterIdsOf({ formerClusterIds = [], clusterId }: MetaState): r
 }
 
 /** Returns the timeline that the cluster last followed, or from which it was restored, if that is still known. */
-export function sourceTimeline({ standby, events }: MetaState): string | undefined {
-  if (standby !== undefined || events.at(0)?.kind !== "restored") return standby?.past;
-  // All releases name it in this event.
-  return / of timeline ([^/]+)\//.exec(events[0].reason)?.[1];
+export function sourceTimeline(
+  { standby, restoredTimeline, events }: MetaState,
+): string | undefined {
+  if (standby !== undefined) return standby.past;
+  return restoredTimeline ?? restoredTimelineFromReason(events);
 }
 
 /** The result of a command. */
@@ -420,7 +427,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       if (dailyCountOf(state.events, event.kind, atMicros) >= dailyCountMax) {
         refused("too_many_events", `The limit of ${dailyCountMax} such events a day is reached`);
       }
-      return done(withEvent(state, event, atMicros));
+      return done(withProposedEvent(state, event, atMicros));
     }
     case "window":
       return done({ ...state, windowEnd: Math.max(state.windowEnd, command.end) });
@@ -431,7 +438,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
         refused("changing", `Another node has changed the archive ${change.target} meanwhile`);
       }
       const changed = { ...state, archives };
-      return done(event === undefined ? changed : withEvent(changed, event, atMicros));
+      return done(event === undefined ? changed : withProposedEvent(changed, event, atMicros));
     }
     case "retry_scope":
       // The proposal of an earlier worker may arrive after the promotion.
@@ -478,9 +485,10 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       }
       const changed = withShardsChange(state.shards, command.change);
       if ("code" in changed) refused(changed.code, changed.reason);
-      const { kind, reason } = changed.event;
+      const { kind, reason, details } = changed.event;
       const shards = withSourcesTogether(changed.shards);
-      return done(withEvent({ ...state, shards }, text(kind, "", reason), atMicros));
+      const event = { ...text(kind, "", reason), details };
+      return done(withEvent({ ...state, shards }, event, atMicros));
     }
     case "place": {
       // A former primary keeps its placement, and must be able to replace lost replicas.
@@ -519,7 +527,8 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
         state.leaderChoice?.cause === "operator";
       const released = isReleased && { leaderChoice: { cause: "default" } as const };
       const changed = { ...state, settings, ...released };
-      return done(withEvent(changed, text("settings", "", reason), atMicros));
+      const event = { ...text("settings", "", reason), details: { settings: command.settings } };
+      return done(withEvent(changed, event, atMicros));
     }
     case "leaders": {
       const { choice: leaderChoice, reason } = command;
@@ -673,10 +682,12 @@ function join(
     removedIds,
     nextNodeId: isExpected ? state.nextNodeId : nodeId + 1,
   };
-  const reason = known === undefined || isExpected
-    ? `as ${member.role}, node ${nodeId}`
-    : `as ${member.role}, node ${nodeId}: its data was lost, node ${known.nodeId} is removed`;
-  return done(withEvent(joined, text("join", who.name, reason), atMicros), nodeId);
+  const isRejoin = known !== undefined && !isExpected;
+  const reason = isRejoin
+    ? `as ${member.role}, node ${nodeId}: its data was lost, node ${known.nodeId} is removed`
+    : `as ${member.role}, node ${nodeId}`;
+  const details = { role: member.role, ...isRejoin && { isRejoin } };
+  return done(withEvent(joined, { ...text("join", who.name, reason), details }, atMicros), nodeId);
 }
 
 /** Returns the member beside which a further thread joins. */
@@ -832,10 +843,11 @@ function recover(
     ...state.reconciliation && { reconciliation: { ...state.reconciliation, phase: "done" } },
     ...stale && { reconciliation: startedReconciliation(state.reconciliation, stale) },
   };
-  const names = lost.map(({ name }) => name).join(", ");
-  const reason = `a new cluster of one; given up: ${names === "" ? "nobody" : names}`;
+  const removedNames = lost.map(({ name }) => name);
+  const reason = `a new cluster of one; given up: ${removedNames.join(", ") || "nobody"}`;
   const name = recovered.members.at(0)?.name ?? "";
-  return done(withEvent(recovered, text("recovered", name, reason), atMicros));
+  const event = { ...text("recovered", name, reason), details: { removedNames } };
+  return done(withEvent(recovered, event, atMicros));
 }
 
 function giveUp(
@@ -856,7 +868,8 @@ function giveUp(
   const cancelled = withShardsChange(shards, { step: "cancel", reason: "nodes are lost" });
   if (!("code" in cancelled)) {
     shards = cancelled.shards;
-    state = withEvent(state, text(cancelled.event.kind, "", cancelled.event.reason), atMicros);
+    const { kind, reason, details } = cancelled.event;
+    state = withEvent(state, { ...text(kind, "", reason), details }, atMicros);
   }
   state = {
     ...state,
@@ -932,7 +945,18 @@ function withMember(state: MetaState, member: Member): MetaState {
   return { ...state, members: sorted([...others, member]) };
 }
 
-function withEvent(state: MetaState, event: EventText, atMicros: number): MetaState {
+/** Appends the event of a command. Below version 20 it has no details, because replicas of 0.6.0 would store none. */
+function withEvent(
+  state: MetaState,
+  { details = {}, ...event }: EventText,
+  atMicros: number,
+): MetaState {
+  const hasDetails = (state.finalizedProtocol ?? 0) >= 20;
+  return withProposedEvent(state, hasDetails ? { ...event, details } : event, atMicros);
+}
+
+/** Appends an event with all of its fields, as every release does with one that a node has proposed. */
+function withProposedEvent(state: MetaState, event: EventText, atMicros: number): MetaState {
   const told: ClusterEvent = { ...event, sequence: state.nextSequence, atMicros };
   return {
     ...state,

@@ -21,13 +21,11 @@
 import type { EntryId, Membership, NodeId } from "../../../consensus/mod.ts";
 import { invariant } from "../../../storage/env/mod.ts";
 import { hashCount, type HashRange, ShardMap } from "../../shard/model/shard_map.ts";
+import type { EventDetails } from "./member.ts";
 import type { ShardLayout } from "./shard_layout.ts";
 
 /** The group of the first shard; those of the others follow. On disk since format 1: never renumber. */
 export const dataGroupId = 2;
-
-/** The reason in the event of a split or merge that `ankylo cancel` has ended. */
-export const cancelledByOperator = "an operator has cancelled it";
 
 /** Most shards of a cluster. */
 export const shardCountMax = 1_024;
@@ -120,7 +118,12 @@ export type ShardsChange =
   }
   | { readonly step: "end"; readonly epoch: number }
   /** Without an epoch, whatever attempt runs. */
-  | { readonly step: "cancel"; readonly epoch?: number; readonly reason: string };
+  | {
+    readonly step: "cancel";
+    readonly epoch?: number;
+    readonly reason: string;
+    readonly isByOperator?: true;
+  };
 
 /** A change that is not made. */
 export interface Refusal {
@@ -131,7 +134,11 @@ export interface Refusal {
 /** The shards after a change, and what operators are told of it. */
 export interface ShardsChanged {
   readonly shards: ShardsState;
-  readonly event: { readonly kind: "split" | "merge"; readonly reason: string };
+  readonly event: {
+    readonly kind: "split" | "merge";
+    readonly reason: string;
+    readonly details: EventDetails;
+  };
 }
 
 /** Returns the number by which operators know the shard of a group. */
@@ -214,21 +221,6 @@ export function planMerge(
   };
 }
 
-/**
- * Part of the replicated format, so never reworded: all versions must store identical events, and released CLIs
- * wait for "is given up".
- */
-const outcomePhrases = { completed: "is done: ", aborted: "is given up: " } as const;
-
-/** Decodes how a split or a merge ended from its last event, whichever version stored it; undefined for others. */
-export function reshardOutcomeOf(
-  { kind, reason }: { readonly kind: string; readonly reason: string },
-): keyof typeof outcomePhrases | undefined {
-  if (kind !== "split" && kind !== "merge") return undefined;
-  if (reason.includes(outcomePhrases.aborted)) return "aborted";
-  return reason.includes(outcomePhrases.completed) ? "completed" : undefined;
-}
-
 /** Applies a change. @param known Undefined if the cluster has its first shards. */
 export function withShardsChange(
   known: ShardsState | undefined,
@@ -251,9 +243,13 @@ export function withShardsChange(
   if ((change.epoch ?? state.epoch) !== state.epoch) {
     return { code: "changing", reason: "The shards have changed meanwhile: try again" };
   }
-  const changed = (fields: Partial<ShardsState>, what: string): ShardsChanged => ({
+  const changed = (
+    fields: Partial<ShardsState>,
+    what: string,
+    details: EventDetails = {},
+  ): ShardsChanged => ({
     shards: { ...state, job: undefined, ...fields, epoch: state.epoch + 1 },
-    event: { kind: kindOf(job), reason: `the ${titleOf(job)} ${what}` },
+    event: { kind: kindOf(job), reason: `the ${titleOf(job)} ${what}`, details },
   });
   switch (change.step) {
     case "begin":
@@ -286,10 +282,15 @@ export function withShardsChange(
     case "end":
       return changed(
         { current: withTargets(state.current, job) },
-        `${outcomePhrases.completed}its keys are in ${namesOf(idsOf(job.targets))}`,
+        `is done: its keys are in ${namesOf(idsOf(job.targets))}`,
+        { outcome: "completed" },
       );
     case "cancel":
-      return changed({}, `${outcomePhrases.aborted}${change.reason}`);
+      // Released CLIs wait for the words "is given up".
+      return changed({}, `is given up: ${change.reason}`, {
+        outcome: "aborted",
+        ...change.isByOperator && { isByOperator: true },
+      });
   }
 }
 

@@ -54,7 +54,7 @@ scenario("the policy survives a switchover, and a change survives the way back",
   deepEqual([values.keepMs, values.drill, sources.keepMs], [yearMs, "0 5 * * 1", "stored"]);
   await setPolicy(west, { keepMs: 2 * yearMs });
   await sites.clock.sleep(3_000);
-  const restored = restoredMetaState(`as of timeline ${source}/`, { windowEnd: 0, atMicros: 0 });
+  const restored = restoredMetaState("", { restoredTimeline: source, windowEnd: 0, atMicros: 0 });
   equal((await readInheritedPolicy(sites.store, restored)).inEffect.keepMs, 2 * yearMs);
   await pair.switchOver(west.peer, east.peer);
   equal((await policyOf(east)).values.keepMs, 2 * yearMs);

@@ -16,7 +16,7 @@ import {
 } from "../../../../storage/mod.ts";
 import { a, b, BranchedArchive, start } from "../branched_archive.ts";
 
-const restored = restoredMetaState(`as of timeline ${a}/`, { windowEnd: 0, atMicros: 0 });
+const restored = restoredMetaState("", { restoredTimeline: a, windowEnd: 0, atMicros: 0 });
 const promoted = { ...restored, standby: { from: "", past: a, delayMs: 0, isEnding: false } };
 const parent = {
   timeline: a,
