@@ -24,6 +24,7 @@ import {
 import type { Host } from "./host.ts";
 import { nodeOptions } from "./node_options.ts";
 import type { AssembleOptions } from "./options.ts";
+import { storedSettingsOf } from "./own_settings.ts";
 import { clusterConfig, offeredProtocol, type Peers } from "./peers.ts";
 
 /** An open node and its resources. */
@@ -103,6 +104,7 @@ function nodeConfig(
 ): Parameters<typeof Node.open>[0] {
   const { config, setup, credentials, closing, onWaiting, onFatal } = options;
   const { clock, logger, disk, dataDirectory } = host;
+  const plainSettings = storedSettingsOf(config);
   return {
     disk,
     clock,
@@ -120,6 +122,7 @@ function nodeConfig(
     follow: followedArchive(config),
     replacedIds: replacedIds(config),
     hasRootToken: credentials.tokens.length > 0,
+    ownSettings: () => plainSettings,
     isExplicit: (setting) => config.source(setting) !== "default",
     hasEtcdPort: options.etcdUrl !== undefined,
     cluster: clusterConfig(options, peers, archives),

@@ -12,6 +12,7 @@ import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts"
 import type { LinksConfig } from "../links/links.ts";
 import type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 import type { NodeOptions } from "./options.ts";
+import type { OwnSettingsSource } from "../../sharding/cluster/state/member_settings.ts";
 import type { StoresConfig } from "./stores.ts";
 import type { BootstrapChecks } from "../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import type { StateDifference } from "../../sharding/shard/maintenance/state_comparison.ts";
@@ -68,6 +69,8 @@ export interface NodeConfig extends StoresConfig {
   readonly openArchive?: OpenArchive;
   /** Set if the server has a token from a flag or a file. Only then does a standby take API tokens. */
   readonly hasRootToken?: boolean;
+  /** The values that this node reports to its cluster. An additional data thread reports nothing. */
+  readonly ownSettings?: OwnSettingsSource;
   /** The archive that a new cluster is to follow. */
   readonly follow?: FollowedArchive;
   /** Tells whether the operator has set a setting, as opposed to its default. */

@@ -258,6 +258,7 @@ function openControl(
     replicaCount: config.replicaCount,
     hints: hintsOf(config.cluster ?? {}),
     hasRootToken: config.hasRootToken,
+    ownSettings: config.ownSettings,
     whyJoinRefused: config.cluster?.whyJoinRefused,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });

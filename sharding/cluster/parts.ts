@@ -10,6 +10,7 @@ import type { NodeIdentity } from "./directory/identity.ts";
 import type { LogEnds } from "./bootstrap/log_ends.ts";
 import type { AdminOutcome, Member, MemberIntroduction } from "./state/member.ts";
 import { encodeMetaCommand, type MetaMachine } from "./directory/meta_machine.ts";
+import type { OwnSettingsSource } from "./state/member_settings.ts";
 import type { MetaCommand } from "./state/meta_state.ts";
 import { onlyHeldBy } from "./state/placement_state.ts";
 import { firstShards, type ShardsState } from "./state/shards_state.ts";
@@ -116,6 +117,7 @@ export interface ClusterParts {
   /** Addresses of possible members, as the node was started: for finding each other only. */
   readonly hints: readonly string[];
   readonly hasRootToken?: boolean;
+  readonly ownSettings?: OwnSettingsSource;
   /** Returns the reason if this node admits no new member or data thread. */
   readonly whyJoinRefused?: (
     facts: { readonly isThread: boolean; readonly hasApiTokens: boolean },

@@ -170,7 +170,9 @@ export class PeerBook {
     const hasNewKey = namingKey !== machine.durableState.namingKey;
     // A restart must ignore `--peer-protocol` from its first connection on.
     const isFinalized = finalizedProtocol !== machine.durableState.finalizedProtocol;
-    if (!isOther && !isSealed && !hasNewKey && !isFinalized) return;
+    // A restart compares the node's settings with the reports before the log is applied.
+    const isReported = machine.state.memberSettings !== machine.durableState.memberSettings;
+    if (!isOther && !isSealed && !hasNewKey && !isFinalized && !isReported) return;
     [this.#members, this.#seals] = [members, access?.seals];
     if (isOther) this.#tellChannel();
     this.#requestFlush();

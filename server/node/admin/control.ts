@@ -55,6 +55,7 @@ import {
   proposeMeta,
 } from "../../../sharding/cluster/parts.ts";
 import { goneFrom, PeerBook } from "../../../sharding/cluster/peer_book.ts";
+import { SettingsReporter } from "../../../sharding/cluster/settings_reporter.ts";
 import { serveRecovery } from "../../../sharding/placement/shard_recovery.ts";
 import { serveCopies } from "../../../sharding/placement/shards_view.ts";
 import { answerSpare, serveSpare } from "../../../sharding/placement/sparing.ts";
@@ -91,6 +92,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   readonly #planner: LayoutPlanner;
   readonly #peers: PeerBook;
   readonly #announcer: Announcer;
+  readonly #reporter: SettingsReporter;
   readonly #access: AccessCopy;
   readonly #journal: ClusterJournal;
   readonly #context: AdminContext;
@@ -118,6 +120,15 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
       parts,
       post: (command, deadlineMs) => this.propose(command, { deadlineMs }),
     });
+    const { identity, machine, mark, clock, ownSettings } = parts;
+    this.#reporter = new SettingsReporter({
+      identity,
+      machine,
+      mark,
+      clock,
+      ownSettings,
+      propose: (command, options) => this.propose(command, options),
+    });
     this.#context = { parts, keeper: this.#keeper };
     this.#events = new EventRecorder(parts, (event) => {
       this.#inBackground(this.propose({ kind: "event", event }, this.#soon()));
@@ -133,6 +144,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#access.start();
     this.#attend(this.#parts.metaGroup);
     this.#inBackground(this.#announcer.run());
+    this.#reporter.start();
     this.#keeper.start();
     this.#planner.start();
   }
@@ -184,7 +196,12 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#events.members.stop();
     for (const stop of this.#stops.values()) stop();
     const stopping = [this.#keeper.stop(), this.#peers.stop(), this.#access.stop()];
-    await Promise.all([...stopping, this.#planner.stop(), ...this.#background]);
+    await Promise.all([
+      ...stopping,
+      this.#planner.stop(),
+      this.#reporter.stop(),
+      ...this.#background,
+    ]);
   }
 
   /** The background jobs that every member has. */

@@ -32,6 +32,7 @@ import {
   type ShardsState,
 } from "../../../sharding/cluster/state/shards_state.ts";
 import { type CopyReport, shardsView } from "../../../sharding/placement/shards_view.ts";
+import type { ReportsState } from "../../../sharding/cluster/state/member_settings.ts";
 import { LagMeter } from "./view.ts";
 import { votingMembers } from "../../../sharding/cluster/state/machines.ts";
 
@@ -85,6 +86,11 @@ export class ClusterStatus {
       led: held.filter(({ isLeader }) => isLeader).map(({ groupId }) => shardIdOf(groupId)),
       held: held.map(({ groupId }) => shardIdOf(groupId)),
     };
+  }
+
+  /** The settings that the members have reported. `onAccess` reports a change. */
+  get reports(): ReportsState {
+    return this.#parts.machine.state;
   }
 
   get identity(): ClusterAdmin["identity"] {

@@ -43,6 +43,12 @@ import {
   withoutEtcdUrl,
 } from "./member.ts";
 import {
+  type ReportCommand,
+  type ReportsState,
+  withoutFormerReports,
+  withReport,
+} from "./member_settings.ts";
+import {
   type PlacementChange,
   withHolder,
   withPlacementChange,
@@ -77,7 +83,7 @@ export interface LinkToken {
 }
 
 /** The replicated state. Plain data, stored and sent as JSON. */
-export interface MetaState extends RoleState {
+export interface MetaState extends RoleState, ReportsState {
   /** Empty until the cluster is created. */
   readonly clusterId: string;
   /** Its last IDs before forced recoveries. Releases before 0.6.0 add none, so no command may depend on them. */
@@ -212,6 +218,8 @@ export type MetaCommand =
   /** Known since version 5 of the peers' protocol: older programs stop before it. */
   | { readonly kind: "archive"; readonly change: ArchiveChange; readonly event?: EventText }
   | RoleCommand
+  /** Known since version 20. */
+  | ReportCommand
   /** Known since version 7 of the peers' protocol. */
   | { readonly kind: "shards"; readonly change: ShardsChange }
   /** Known since version 9. */
@@ -351,13 +359,17 @@ export interface MetaApplied {
 /** Applies a command. @param atMicros The time in the header of its log entry. */
 export function applyMeta(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
   try {
-    const result = withoutStaleRemoval(state, applied(state, command, atMicros));
+    const result = withoutStaleRemoval(state, withReports(applied(state, command, atMicros)));
     const layoutRecord = layoutRecordAfter(command, { before: state, after: result.state });
     return layoutRecord ? { ...result, state: { ...result.state, layoutRecord } } : result;
   } catch (error) {
     if (!(error instanceof MetaRefusedError)) throw error;
     return { state, outcome: { isDone: false, code: error.code, reason: error.message } };
   }
+}
+
+function withReports({ state, outcome }: MetaApplied): MetaApplied {
+  return { state: withoutFormerReports(state), outcome };
 }
 
 /** Cancels a pending removal once another voter is gone: the cluster may no longer be able to spare the member. */
@@ -420,6 +432,10 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return join(state, command, atMicros);
     case "announce":
       return announce(state, command);
+    case "report":
+      return done(
+        withReport(state, command, atMicros) ?? refused("changing", "The report is outdated"),
+      );
     case "expect":
       return expect(state, command, atMicros);
     case "event": {
