@@ -145,12 +145,8 @@ export async function tellMoved(
   },
 ): Promise<boolean> {
   const { calls, metaGroup, machine: { state } } = parts;
-  const { groupId, term, membership } = group;
-  const isWanted = (nodeId: NodeId) =>
-    nodes.includes(nodeId) || (memberOfId(state, nodeId)?.role ?? "data") !== "data";
-  if (group.isChanging || ![...membership.voters, ...membership.learners].every(isWanted)) {
-    return false;
-  }
+  const { groupId, term } = group;
+  if (!hasOnlyPlacedReplicas(group, { nodes, state })) return false;
   await group.confirmByQuorum({ deadlineMs });
   if (!group.isLeader || group.term !== term) return false;
   const floor = { index: group.statistics().commitIndex, term };
@@ -160,6 +156,16 @@ export async function tellMoved(
   const outcome = await calls.atLeaderOnce(call, { deadlineMs, effect: "idempotent" });
   coverageMark("race lost: move end", outcome?.isDone === false);
   return true;
+}
+
+/** Tells whether a shard's membership is stable, and has no data nodes but those of its placement. */
+export function hasOnlyPlacedReplicas(
+  { membership, isChanging }: Pick<AdminGroup, "membership" | "isChanging">,
+  { nodes, state }: Pick<Placement, "nodes"> & { readonly state: Pick<MetaState, "members"> },
+): boolean {
+  const isWanted = (nodeId: NodeId) =>
+    nodes.includes(nodeId) || (memberOfId(state, nodeId)?.role ?? "data") !== "data";
+  return !isChanging && [...membership.voters, ...membership.learners].every(isWanted);
 }
 
 function whyNoSpace(

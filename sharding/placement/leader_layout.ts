@@ -18,6 +18,8 @@ import { dataMembers } from "../cluster/state/placement_state.ts";
 
 /** Time for which no leader moves to its place after an operator has moved all of them. */
 const orderedMicros = 60_000_000;
+/** Results by the immutable list of events. The keeper asks several times a second for each group. */
+const lastOrders = new WeakMap<readonly ClusterEvent[], ClusterEvent | undefined>();
 
 /** Returns the layout in effect, and its cause; undefined while the cluster has one shard. */
 export function leaderLayoutOf(parts: ClusterParts): LeaderLayoutView | undefined {
@@ -63,9 +65,14 @@ export function isFullyReplicated({ members, shards }: MetaState): boolean {
 
 /** Returns the event of an operator who has just moved all leaders, unless a layout was set afterwards. */
 export function recentOrder({ events }: MetaState, nowMicros: number): ClusterEvent | undefined {
-  const order = events.findLast((event) => isLeaderOrder(event) || setsLayout(event));
-  if (order === undefined || setsLayout(order)) return undefined;
+  const order = lastOrders.getOrInsertComputed(events, lastOrderIn);
+  if (order === undefined) return undefined;
   return Math.abs(nowMicros - order.atMicros) < orderedMicros ? order : undefined;
+}
+
+function lastOrderIn(events: readonly ClusterEvent[]): ClusterEvent | undefined {
+  const last = events.findLast((event) => isLeaderOrder(event) || setsLayout(event));
+  return last !== undefined && isLeaderOrder(last) ? last : undefined;
 }
 
 function setsLayout(event: ClusterEvent): boolean {

@@ -66,9 +66,9 @@ export const clusterBugs: readonly PlantedBug[] = [
   },
   {
     name: "a node with a wrong clock leads on",
-    file: "server/node/admin/keeper.ts",
-    find: "if (own?.isDraining === true || time.isOff) {",
-    replace: "if (own?.isDraining === true) {",
+    file: "server/node/admin/keeper_facts.ts",
+    find: "isClockSkewed: time.isOff,",
+    replace: "isClockSkewed: false,",
     tests: ["tests/server/node/admin/keeper_test.ts"],
   },
   {
@@ -298,9 +298,9 @@ export const clusterBugs: readonly PlantedBug[] = [
   },
   {
     name: "a shard goes back to its place at once, whatever an operator says",
-    file: "server/node/admin/keeper.ts",
-    find: "!isReady || recentOrder(state, clock.wallMicros())",
-    replace: "!isReady",
+    file: "server/node/admin/keeper_decision.ts",
+    find: "facts.areLeadersPinned || ",
+    replace: "",
     tests: ["tests/server/node/admin/keeper_test.ts"],
   },
   {
@@ -313,8 +313,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a shard goes back to a node whose replica is damaged",
     file: "server/node/admin/keeper.ts",
-    find: "if (await this.#parts.isSoundAt(group, target)) ",
-    replace: "",
+    find: "if (!requiresHealthyReplica || ",
+    replace: "if (true || ",
     tests: ["tests/server/node/admin/keeper_test.ts"],
   },
   {

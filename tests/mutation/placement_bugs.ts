@@ -13,6 +13,7 @@ const raft = twinOf("consensus/raft/raft_node");
 const state = twinOf("sharding/cluster/state/placement_state");
 const admission = twinOf("sharding/placement/admission");
 const keeper = twinOf("server/node/admin/keeper");
+const decision = { ...keeper, file: "server/node/admin/keeper_decision.ts" };
 const plan = { ...keeper, file: "server/node/admin/membership_plan.ts" };
 const placing = twinOf("sharding/placement/placement");
 const recovery = twinOf("sharding/placement/shard_recovery");
@@ -60,8 +61,8 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...machines,
     name: "a leader stays in the way of its sibling",
-    file: keeper.file,
-    find: "&& isInTheWay(inputOf())",
+    file: decision.file,
+    find: "&& isInTheWay(planInput(facts))",
     replace: "&& false",
     filter: "Orders for a machine",
   },
@@ -213,8 +214,8 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...admission,
     name: "a move ends while a change is not committed",
-    find: "if (group.isChanging || ![",
-    replace: "if (![",
+    find: "return !isChanging && [",
+    replace: "return [",
   },
   {
     ...admission,
@@ -250,11 +251,10 @@ export const placementBugs: readonly PlantedBug[] = [
     replace: "false",
   },
   {
-    ...keeper,
+    ...decision,
     name: "a leader adds nodes only during a move",
-    find: "const { voters, learners } = group.membership;",
-    replace:
-      "if (placement && !placement.before) target = undefined; const { voters, learners } = group.membership;",
+    find: "if (planned === undefined)",
+    replace: "if (planned === undefined || (facts.placement && !facts.placement.before))",
   },
   {
     ...keeper,

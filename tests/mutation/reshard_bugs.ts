@@ -173,9 +173,9 @@ export const reshardBugs: readonly PlantedBug[] = [
   {
     ...set,
     name: "a target is led by a node on which it does not serve",
-    file: "server/node/admin/keeper.ts",
-    find: "return await this.#yield(group, deadlineMs);",
-    replace: "return;",
+    file: "server/node/admin/keeper_decision.ts",
+    find: "leaveUnservedShard(facts) ??",
+    replace: "",
   },
   {
     ...twinOf("sharding/router/transactions"),

@@ -1,5 +1,5 @@
 /**
- * Plans the next membership of a Raft group, as pure functions. `keeper.ts` carries the plan out.
+ * Plans the next membership of a Raft group, as pure functions. `keeper_decision.ts` decides when to apply it.
  *
  * A shard that moves between two threads of a machine swaps them in one change: with two votes of four, the loss of
  * that machine would stop it. So does a shard that moves within a zone whose loss it would otherwise not survive.

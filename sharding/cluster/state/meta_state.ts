@@ -624,7 +624,7 @@ export function memberOfName(state: MetaState, name: string): Member | undefined
   return state.members.find((member) => member.name === name);
 }
 
-export function memberOfId(state: MetaState, nodeId: NodeId): Member | undefined {
+export function memberOfId(state: Pick<MetaState, "members">, nodeId: NodeId): Member | undefined {
   return state.members.find((member) => member.nodeId === nodeId);
 }
 
