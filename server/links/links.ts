@@ -128,7 +128,6 @@ export class Links implements LinkAdmin {
     config.calls.handle(orderKind, this.#group, (order, options) => this.#obey(order, options));
     config.calls.handle(messageKind, this.#group, (message) => this.#answer(message));
     this.#lookCount = lateLookCount;
-    this.look();
   }
 
   /** Begins or ends the work, as this node leads the first shard or not. */

@@ -9,7 +9,7 @@ import { LeaseGateway } from "../../sharding/shard/leases/gateway.ts";
 import type { Repair } from "../../sharding/shard/model/repair_retry.ts";
 import { StorageError } from "../../storage/mod.ts";
 import type { NodeConfig } from "./node_config.ts";
-import type { NodeParts } from "./opening.ts";
+import type { NodeParts } from "./node_parts.ts";
 import { nodeOptions } from "./options.ts";
 
 /** Limits that change with the memory limit while the node runs. */
@@ -19,7 +19,7 @@ export interface DatabaseLimits {
 
 /** Creates the database, and has the transaction coordinator read through it. */
 export function openClientDatabase(
-  config: NodeConfig,
+  config: Pick<NodeConfig, "nodeName" | "hasEtcdPort" | "options">,
   parts: NodeParts,
   limits: DatabaseLimits,
 ): LocalDatabase {
@@ -29,7 +29,7 @@ export function openClientDatabase(
     serving,
     leader: serving,
     gate: serving.reads,
-    clock: config.clock,
+    clock: parts.clock,
     get resultSizeBytesMax() {
       return limits.resultSizeBytesMax;
     },

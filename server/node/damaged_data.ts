@@ -58,6 +58,8 @@ export interface DamagedFolder {
   readonly disk: Disk;
   readonly logger: Logger;
   readonly dataDirectory: string;
+  /** Takes the large files of an older damaged set, while the node opens. */
+  readonly trash?: Trash;
 }
 
 /** A node with damaged data, and its way to the other members. */
@@ -227,7 +229,7 @@ async function setDataAside(folder: DamagedFolder, identity: NodeIdentity): Prom
 
 /** Finishes a `setDataAside` that a crash has interrupted. Does nothing on any other folder. */
 export async function finishSettingAside(
-  folder: DamagedFolder & { readonly trash?: Trash },
+  folder: DamagedFolder,
 ): Promise<void> {
   const { disk, logger, dataDirectory } = folder;
   if (disk.exists(`${dataDirectory}/${identityName}`)) return;

@@ -6,7 +6,7 @@
 import { machineIn } from "../../sharding/cluster/directory/identity.ts";
 import { machineCount } from "../../sharding/cluster/state/machines.ts";
 import type { FileGuard } from "./files/file_guard.ts";
-import type { NodeParts } from "./opening.ts";
+import type { NodeParts } from "./node_parts.ts";
 
 /** Returns the error message of the log or the shard that has found the disk full, if any has. */
 export function diskShortage({ log, shards }: NodeParts): string | undefined {

@@ -5,7 +5,7 @@
  */
 import { type Disk, sumByKeyId } from "../../storage/env/mod.ts";
 import { archiveKeyIdOf } from "../../storage/mod.ts";
-import type { NodeParts } from "./opening.ts";
+import type { NodeParts } from "./node_parts.ts";
 import type { VacuumRequest } from "./vacuum.ts";
 
 /** The encryption of a node's data. */

@@ -15,7 +15,7 @@ import { JobTracker, PeriodicTask, Slices } from "../../storage/env/mod.ts";
 import { standingDrops, StorageError } from "../../storage/mod.ts";
 import { compactedRevisionIn, compactionKey } from "./compaction_record.ts";
 import type { NodeConfig } from "./node_config.ts";
-import type { NodeParts } from "./opening.ts";
+import type { NodeParts } from "./node_parts.ts";
 import type { NodeOptions } from "./options.ts";
 
 /** Dependencies of a {@linkcode HistoryKeeper}. */

@@ -30,7 +30,7 @@ import { Replica } from "../../sharding/shard/replica/replica.ts";
 import { expiryFlag } from "../../sharding/shard/model/value.ts";
 import { type FolderCheckRequest, isAwaited, lockForCheck, openLog } from "./check.ts";
 import { ReplayDisk } from "./replay_disk.ts";
-import type { NodeParts } from "./opening.ts";
+import type { NodeParts } from "./node_parts.ts";
 import type { ShardParts } from "./shard.ts";
 
 /** A closed data folder whose log is replayed. */

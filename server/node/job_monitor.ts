@@ -54,7 +54,6 @@ export class JobMonitor extends PeriodicTask {
     super({ clock, periodMs: jobSampleMs, run: () => this.sample() });
     this.#clock = clock;
     this.#failureMs = electionWaitMs(election, jobFailureMs);
-    this.start();
   }
 
   /** As of the last sample; at most one for each job and state. */

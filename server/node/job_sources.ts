@@ -14,7 +14,7 @@ import { missingArchives } from "../backup/policy/inheritance.ts";
 import type { JobKind } from "../backup/archiving/schedule.ts";
 import type { JobName } from "./background_jobs.ts";
 import type { JobSample, JobSource } from "./job_monitor.ts";
-import type { NodeParts } from "./opening.ts";
+import type { NodeParts } from "./node_parts.ts";
 
 /** Nothing retries an aborted split or merge, so it is reported for this long. */
 const abortShownMicros = 900_000_000;

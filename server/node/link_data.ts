@@ -7,11 +7,11 @@ import { hasLinks } from "../../storage/mod.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import { LinkHolds } from "../links/holds.ts";
 import { LinkTokens } from "../links/link_tokens.ts";
-import { Links, linksConfigDefault } from "../links/links.ts";
+import { Links, type LinksConfig, linksConfigDefault } from "../links/links.ts";
 import { LinkReads } from "../links/reads.ts";
 import type { LocalDatabase } from "../../sharding/shard/database_local.ts";
-import type { NodeParts } from "./opening.ts";
-import type { NodeConfig } from "./node_config.ts";
+import type { NodeParts } from "./node_parts.ts";
+import type { Environment } from "./startup/environment.ts";
 
 /** The data as links read and hold it. */
 export interface LinkData {
@@ -19,61 +19,47 @@ export interface LinkData {
   readonly holds: LinkHolds;
 }
 
+/** The links of a node. */
+export interface LinkService {
+  readonly admin: Links;
+  readonly data: LinkData;
+  /** From now on the node works for links whenever it leads the first shard. */
+  start(): void;
+  /** Resolves once no work is running, which may be when the groups are closed. */
+  stop(): Promise<void>;
+}
+
+/** The inputs of {@linkcode buildLinks}. */
+export interface LinkInputs {
+  /** Without it the node calls no other cluster, and has the default limits. */
+  readonly config: LinksConfig | undefined;
+  readonly parts: NodeParts;
+  readonly database: LocalDatabase;
+}
+
 /** Of a page of links: the Raft groups take 40 MiB. */
 const commandSizeBytesMax = 39 * 1_048_576;
 const eventMsMax = 10_000;
 
-/** From now on the node answers the reads of others too. */
-export function openLinkData(
-  { clock, disk, dataDirectory }: NodeConfig,
-  { parts, database }: {
-    readonly parts: NodeParts;
-    readonly database: LocalDatabase;
-  },
-  opened: AsyncDisposableStack,
-): LinkData {
-  const { router, calls, machine, control, log } = parts;
-  const others = router.placed.neighbours;
+/** Builds the links without starting them. */
+export function buildLinks(env: Environment, inputs: LinkInputs): LinkService {
+  const { clock, logger, random, options } = env;
+  const { config, parts, database } = inputs;
+  const { router, calls, control, holdsData, identity } = parts;
   const closing = new AbortController();
-  opened.defer(() => closing.abort());
-  const newestVersion = () =>
-    Math.max(others.newestVersion, ...parts.shards.map(({ replica }) => replica.lastVersion));
-  return {
-    reads: new LinkReads({ router, database, calls, clock, newestVersion, signal: closing.signal }),
-    holds: new LinkHolds({
-      ...{ machine, control, clock, newestVersion, replica: router.replica },
-      totalBytes: () => Math.max(log.changedBytes, others.writtenBytes),
-      roomBytes: () => disk.freeSpaceBytes(dataDirectory) ?? Infinity,
-      isFull: () =>
-        others.isFull || parts.shards.some(({ engine }) => engine.failure?.code === "disk_full"),
-    }),
-  };
-}
-
-/** From now on the node works for links whenever it leads the first shard. */
-export function openLinks(
-  config: NodeConfig,
-  { parts, database, data: { reads, holds } }: {
-    readonly data: LinkData;
-    readonly parts: NodeParts;
-    readonly database: LocalDatabase;
-  },
-  opened: AsyncDisposableStack,
-): Links {
-  const { clock, logger, options } = config;
-  const { router, calls, control, holdsData, identity, stopping } = parts;
+  const { reads, holds } = buildLinkData(env, inputs, closing.signal);
   const local = () => router.isPlaced ? router.placed.shards[0]?.local : parts.shards.at(0);
   const telling = new Set<Promise<unknown>>();
   const links = new Links({
     ...linksConfigDefault,
-    hasCaller: config.links !== undefined,
-    ...config.links,
+    hasCaller: config !== undefined,
+    ...config,
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     tokens: new LinkTokens(parts),
     mark: parts.mark,
-    random: config.random.fork("links"),
+    random: random.fork("links"),
     clusterId: identity.clusterId,
-    electionTimeoutMs: options?.raft?.electionTimeoutMs,
+    electionTimeoutMs: options.raft.electionTimeoutMs,
     startedMs: parts.startedMs,
     // `recover-quorum` makes a new id.
     recoveries: () => [
@@ -84,7 +70,7 @@ export function openLinks(
     ],
     commandSizeBytesMax: Math.min(
       parts.log.payloadSizeBytesMax,
-      options?.raft?.proposalSizeBytesMax ?? Infinity,
+      options.raft.proposalSizeBytesMax ?? Infinity,
       commandSizeBytesMax,
     ),
     first: () => {
@@ -106,9 +92,39 @@ export function openLinks(
       telling.add(done);
     },
   });
-  parts.machine.observe(() => links.look());
-  opened.defer(() => {
-    stopping.push(links.stop().then(async () => void await Promise.all(telling)));
-  });
-  return links;
+  return {
+    admin: links,
+    data: { reads, holds },
+    start(): void {
+      parts.machine.observe(() => links.look());
+      links.look();
+    },
+    async stop(): Promise<void> {
+      const stopping = links.stop();
+      closing.abort();
+      await stopping;
+      await Promise.all(telling);
+    },
+  };
+}
+
+function buildLinkData(
+  { clock, disk, dataDirectory }: Environment,
+  { parts, database }: LinkInputs,
+  signal: AbortSignal,
+): LinkData {
+  const { router, calls, machine, control, log } = parts;
+  const others = router.placed.neighbours;
+  const newestVersion = () =>
+    Math.max(others.newestVersion, ...parts.shards.map(({ replica }) => replica.lastVersion));
+  return {
+    reads: new LinkReads({ router, database, calls, clock, newestVersion, signal }),
+    holds: new LinkHolds({
+      ...{ machine, control, clock, newestVersion, replica: router.replica },
+      totalBytes: () => Math.max(log.changedBytes, others.writtenBytes),
+      roomBytes: () => disk.freeSpaceBytes(dataDirectory) ?? Infinity,
+      isFull: () =>
+        others.isFull || parts.shards.some(({ engine }) => engine.failure?.code === "disk_full"),
+    }),
+  };
 }

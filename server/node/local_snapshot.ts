@@ -7,7 +7,7 @@
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import { type Clock, PeriodicTask } from "../../storage/env/mod.ts";
-import type { NodeParts } from "./opening.ts";
+import type { NodeParts } from "./node_parts.ts";
 
 const periodMs = 1_000;
 

@@ -1,5 +1,5 @@
 /**
- * Starts the background tasks that work through the node's database: dropping expired partitions, retaining etcd's
+ * The background tasks that work through the node's database: dropping expired partitions, retaining etcd's
  * history, keeping a local snapshot, upgrading indexes, and reconciling shards after a forced recovery.
  *
  * @module
@@ -9,80 +9,87 @@ import { IndexUpgrader } from "../../sharding/shard/legacy/index_upgrader.ts";
 import { PartitionKeeper } from "../../sharding/shard/maintenance/partition_keeper.ts";
 import { diskShortage } from "./disk_health.ts";
 import { HistoryKeeper } from "./history_keeper.ts";
-import type { JobSource } from "./job_monitor.ts";
+import type { JobSample } from "./job_monitor.ts";
 import { keepLocalSnapshot } from "./local_snapshot.ts";
-import type { NodeConfig } from "./node_config.ts";
-import type { NodeParts } from "./opening.ts";
-import { nodeOptions } from "./options.ts";
+import type { NodeParts } from "./node_parts.ts";
 import { Reconciler } from "./reconciler.ts";
 import type { ShardParts } from "./shard.ts";
+import type { Environment } from "./startup/environment.ts";
 
-/** The running tasks. */
-export interface MaintenanceTasks {
-  readonly history: HistoryKeeper;
-  /** Reports their state to the job monitor. */
-  readonly jobs: JobSource;
+/** The inputs of {@linkcode MaintenanceTasks}. */
+export interface MaintenanceInputs {
+  readonly parts: NodeParts;
+  readonly database: LocalDatabase;
 }
 
-/** Starts the tasks. `opened` stops them. */
-export function startMaintenanceTasks(
-  config: NodeConfig,
-  { parts, database }: { readonly parts: NodeParts; readonly database: LocalDatabase },
-  opened: AsyncDisposableStack,
-): MaintenanceTasks {
-  const { clock, logger, disk, dataDirectory } = config;
-  const options = nodeOptions(config.options);
+/** The tasks of one node. Each begins when it is created, so `start` creates them. */
+export class MaintenanceTasks {
+  readonly #env: Environment;
+  readonly #inputs: MaintenanceInputs;
+  #history: HistoryKeeper | undefined;
+  #jobs: () => Iterable<JobSample> = () => [];
 
-  const partitions = new PartitionKeeper({
-    database,
-    clock,
-    logger,
-    everyMs: options.upkeepMs,
-    catalog: () => catalogToMaintain(parts),
-  });
-  opened.defer(() => partitions.stop());
-
-  const history = new HistoryKeeper({
-    clock,
-    logger,
-    disk,
-    dataDirectory,
-    parts,
-    database,
-    options,
-    isDiskFull: () => diskShortage(parts) !== undefined,
-  });
-  opened.defer(() => history.stop());
-
-  if (options.keepsLocalSnapshot) {
-    opened.adopt(keepLocalSnapshot(parts, clock), (task) => task.stop());
+  constructor(env: Environment, inputs: MaintenanceInputs) {
+    this.#env = env;
+    this.#inputs = inputs;
   }
 
-  const upgrader = new IndexUpgrader({
-    database,
-    clock,
-    logger,
-    catalog: () => catalogToMaintain(parts),
-  });
-  opened.defer(() => upgrader.stop());
+  /** Starts the tasks. `onStop` stops them. */
+  start(onStop: AsyncDisposableStack): void {
+    const { clock, logger, random, disk, dataDirectory, options } = this.#env;
+    const { parts, database } = this.#inputs;
+    const catalog = (): Catalog | undefined => catalogToMaintain(parts);
 
-  if (parts.holdsData) {
-    const random = config.random.fork("reconciler");
-    const reconciler = new Reconciler({ clock, logger, parts, database, random });
-    opened.defer(() => reconciler.stop());
-  }
-  return {
-    history,
-    jobs: () => [
+    const everyMs = options.upkeepMs;
+    const partitions = new PartitionKeeper({ database, clock, logger, everyMs, catalog });
+    onStop.defer(() => partitions.stop());
+
+    const history = new HistoryKeeper({
+      clock,
+      logger,
+      disk,
+      dataDirectory,
+      parts,
+      database,
+      options,
+      isDiskFull: () => diskShortage(parts) !== undefined,
+    });
+    onStop.defer(() => history.stop());
+    this.#history = history;
+
+    if (options.keepsLocalSnapshot) {
+      onStop.adopt(keepLocalSnapshot(parts, clock), (task) => task.stop());
+    }
+
+    const upgrader = new IndexUpgrader({ database, clock, logger, catalog });
+    onStop.defer(() => upgrader.stop());
+
+    if (parts.holdsData) {
+      const config = { clock, logger, parts, database, random: random.fork("reconciler") };
+      onStop.adopt(new Reconciler(config), (reconciler) => reconciler.stop());
+    }
+    this.#jobs = () => [
       ["partition_drop", partitions.job],
       ["retention", history.job, "etcd history"],
       ["index_upgrade", upgrader.job],
-    ],
-  };
+    ];
+  }
+
+  /** Returns the state of the tasks, for the job monitor. */
+  jobs(): Iterable<JobSample> {
+    return this.#jobs();
+  }
+
+  /** Releases the history that is kept for etcd beyond the retention period, because a quota needs the space. */
+  releaseHistory(): void {
+    this.#history?.release(this.#inputs.database.versionNow, "quota");
+  }
 }
 
+type Catalog = ShardParts["replica"]["catalog"];
+
 /** Returns the catalog on the one node that maintains it: the leader of the shard with the empty key. */
-function catalogToMaintain(parts: NodeParts): ShardParts["replica"]["catalog"] | undefined {
+function catalogToMaintain(parts: NodeParts): Catalog | undefined {
   if (!parts.holdsData || !parts.role().runsJobs) return undefined;
   return parts.shards.find(({ group, has }) => group.isLeader && has(""))?.replica.catalog;
 }

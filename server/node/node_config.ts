@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { ClusterParts } from "../../sharding/cluster/parts.ts";
+import type { JoinParts } from "./admin/joins.ts";
 import type { Transport } from "../../consensus/mod.ts";
 import type { ArchiveSettings, ArchiveTarget } from "../backup/archiving/archive_context.ts";
 import type { Founder } from "../../sharding/cluster/bootstrap/founding.ts";
-import type { NodeUsage } from "../../sharding/cluster/parts.ts";
+import type { NodeUsage } from "../../sharding/placement/node_loads.ts";
 import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts";
 import type { LinksConfig } from "../links/links.ts";
 import type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
@@ -31,7 +31,7 @@ export interface NodeClusterConfig {
   readonly bootstrap?: BootstrapChecks;
   /** Set to join a cluster: the peer address of a member. */
   readonly join?: string;
-  readonly whyJoinRefused?: ClusterParts["whyJoinRefused"];
+  readonly whyJoinRefused?: JoinParts["whyJoinRefused"];
   /** Aborted when the node must stop before it is open. */
   readonly closing?: AbortSignal;
   /** Called now and then with the reason why a new node waits. */

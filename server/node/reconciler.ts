@@ -29,7 +29,7 @@ import type { Database } from "../../sharding/shard/api/database.ts";
 import { isBeingBuilt } from "../../sharding/shard/model/declarations.ts";
 import { pause, untilStopped } from "../../sharding/shard/model/pause.ts";
 import { LeaseRepair } from "./lease_repair.ts";
-import type { NodeParts } from "./opening.ts";
+import type { NodeParts } from "./node_parts.ts";
 import {
   planReconciliation,
   referenceOf,

@@ -49,8 +49,6 @@ export interface ShardSetConfig {
   readonly logger: Logger;
   /** Stores the shards of the folder in `NODE`. @throws {DiskError} */
   keep(held: HeldShards): Promise<void>;
-  /** Opens a new shard. */
-  open(record: ShardRecord): Promise<ShardParts>;
   /** Has all requests go to other shards. */
   route(serving: readonly ShardParts[]): void;
   /** The means for placed shards. Without them this node holds all. */
@@ -60,15 +58,21 @@ export interface ShardSetConfig {
     /** Set on a further thread: it reaches even shards that are not placed through their holders. */
     readonly isAlways?: boolean;
     /** Tells whether this node is to keep a replica of a shard. */
-    keeps(record: ShardRecord): boolean;
+    keeps(record: ShardRecord, isOpen: boolean): boolean;
     /** Has all requests go to placed shards, of which some are here. */
     route(all: readonly ShardRecord[], serving: readonly ShardParts[]): void;
   };
   /** Called at the moment at which a shard serves no longer. */
   onLeave?(shard: ShardParts): void;
+  onFatal(error: unknown): void;
+}
+
+/** Creates and destroys the replicas of a {@linkcode ShardSet}. */
+export interface ShardFactory {
+  /** Opens a new shard. */
+  open(record: ShardRecord): Promise<ShardParts>;
   /** Closes a shard, and removes its log and its files. May be called again after a failure. */
   remove(shard: ShardParts): Promise<void>;
-  onFatal(error: unknown): void;
 }
 
 /** Time for which a shard stays: requests end on it, and slower members hear of its last entries. */
@@ -92,7 +96,8 @@ export class ShardSet {
   #seen: ShardsState | undefined;
   #aligning: Promise<void> | undefined;
   #nap = new AbortController();
-  #isStarted = false;
+  /** Set by `start`. */
+  #factory: ShardFactory | undefined;
 
   constructor(config: ShardSetConfig) {
     this.#config = config;
@@ -139,12 +144,12 @@ export class ShardSet {
   }
 
   /** Follows the meta group from now on. */
-  start(): void {
+  start(factory: ShardFactory): void {
     const { machine, placing } = this.#config;
     const { shards, clusterId } = machine.state;
     // A recovered cluster keeps the shards that serve now, and `NODE` may lack the end of a split or merge.
     if (shards !== undefined && clusterId !== placing?.clusterId) this.#route(shards);
-    this.#isStarted = true;
+    this.#factory = factory;
     machine.observe(() => {
       if (this.#wanted !== this.#seen) this.look();
     });
@@ -161,12 +166,13 @@ export class ShardSet {
   /** Routes to the current shards if all are whole here. To be called when a coming one may have become so. */
   look(): void {
     const state = this.#wanted;
-    if (state === undefined || !this.#isStarted || this.#stopping.signal.aborted) return;
+    const factory = this.#factory;
+    if (state === undefined || factory === undefined || this.#stopping.signal.aborted) return;
     this.#seen = state;
     if (this.#isPlaced(state)) this.#routePlaced(state);
     else this.#route(state);
     this.#nap.abort();
-    this.#aligning ??= this.#alignUntilDone().catch(this.#config.onFatal);
+    this.#aligning ??= this.#alignUntilDone(factory).catch(this.#config.onFatal);
   }
 
   /** The list of the meta group, unless it is older than that of the folder. */
@@ -184,7 +190,9 @@ export class ShardSet {
   /** Returns the shards of a list that this node is to have. */
   #named(state: ShardsState): readonly ShardRecord[] {
     const { placing } = this.#config;
-    return recordsOf(state).filter((record) => !this.#isPlaced(state) || placing?.keeps(record));
+    return recordsOf(state).filter((record) =>
+      !this.#isPlaced(state) || placing?.keeps(record, this.#byId.has(record.groupId))
+    );
   }
 
   #routePlaced(state: ShardsState): void {
@@ -222,7 +230,7 @@ export class ShardSet {
     for (const listener of this.#listeners) listener();
   }
 
-  async #alignUntilDone(): Promise<void> {
+  async #alignUntilDone(factory: ShardFactory): Promise<void> {
     const { clock, logger } = this.#config;
     // The caller may be inside the apply loop.
     await clock.yield();
@@ -230,7 +238,7 @@ export class ShardSet {
       this.#nap = new AbortController();
       const { signal } = this.#nap;
       try {
-        await this.#align();
+        await this.#align(factory);
         this.failure = undefined;
         if (this.#leaving.size === 0 && !signal.aborted) break;
       } catch (error) {
@@ -243,8 +251,8 @@ export class ShardSet {
     this.#aligning = undefined;
   }
 
-  async #align(): Promise<void> {
-    const { open, remove, clock } = this.#config;
+  async #align(factory: ShardFactory): Promise<void> {
+    const { clock } = this.#config;
     const state = this.#wanted;
     if (state === undefined) return;
     const named = this.#named(state);
@@ -275,7 +283,7 @@ export class ShardSet {
     );
     for (const [shard, fromMs] of leaving) {
       if (clock.monotonicMs() < fromMs || this.#stopping.signal.aborted) continue;
-      await remove(shard);
+      await factory.remove(shard);
       this.#leaving.delete(shard);
       if (isNamed(shard)) this.#nap.abort();
     }
@@ -284,7 +292,7 @@ export class ShardSet {
         record.groupId,
       );
       if (isOpen || this.#stopping.signal.aborted) continue;
-      const shard = await open(record);
+      const shard = await factory.open(record);
       this.#coming = [...this.#coming, shard];
       this.#byId.set(shard.groupId, shard);
       this.look();

@@ -56,9 +56,9 @@ import { expiryFlag } from "../../sharding/shard/model/value.ts";
 /** Dependencies of a node's data. */
 export interface StoresConfig extends HostedFolder {
   readonly random: Random;
-  /** Watches the files on `disk`. Set by `Node.open`. */
+  /** Watches the files on `disk`. Set by `startNode`. */
   readonly guard?: FileGuard;
-  /** Takes the large files that a crash has left. Set by `openParts`. */
+  /** Takes the large files that a crash has left. Set by `startNode`. */
   readonly trash?: Trash;
   /** The data folder. Created if it is missing. */
   readonly dataDirectory: string;
@@ -138,7 +138,9 @@ export async function openStores(
   const tree = treeOptions(options.tree);
   const open = new Set<ShardTree>();
   opened.defer(async () => {
-    for (const { engine } of open) await engine.close();
+    // A tree that fails to close must not keep the others open.
+    await using closing = new AsyncDisposableStack();
+    for (const { engine } of [...open].reverse()) closing.defer(() => engine.close());
   });
   const headroom = new DiskHeadroom({
     disk,
@@ -291,14 +293,16 @@ export interface Groups {
 /** Opens the groups from the log. @throws {ConsensusError} `corruption`. */
 export async function openGroups(
   config: StoresConfig,
-  given: Stores & Setting & {
+  given: Setting & {
+    readonly stores: Stores;
     readonly identity: NodeIdentity;
     readonly channel: PeerChannel;
     readonly time: ClusterTime;
   },
 ): Promise<Groups> {
   const { disk, clock, random, logger, dataDirectory, onFatal } = config;
-  const { identity, channel, time, options, log, trees, opened } = given;
+  const { identity, channel, time, options, opened } = given;
+  const { log, trees, raftCache, headroom } = given.stores;
   const host = new GroupHost({
     nodeId: identity.nodeId,
     log,
@@ -306,7 +310,7 @@ export async function openGroups(
     random: random.fork("groups"),
     logger,
     options: options.raft,
-    cacheBudget: given.raftCache,
+    cacheBudget: raftCache,
     snapshotOptions: options.snapshots,
     isReluctant: () => time.isOff,
     onFatal,
@@ -333,7 +337,7 @@ export async function openGroups(
         recovery: known?.find((other) => other.groupId === groupId)?.placement?.recovery,
       }),
     });
-    log.watchHeadroom(groupId, given.headroom);
+    log.watchHeadroom(groupId, headroom);
     // The copy for a split or merge is no backlog of an archive or a link.
     log.markCopies(groupId, () => !replica.isServing);
     const setFlushes = (membership: Membership) => {

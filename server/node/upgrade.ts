@@ -15,7 +15,7 @@ import { type CallKind, jsonKind } from "../../sharding/shard/rpc/group_calls.ts
 import { withTimeLimit } from "../../storage/env/mod.ts";
 import { ArchiveError, type RegisteredStandby, registeredStandbys } from "../../storage/mod.ts";
 import { requireArchive } from "../backup/archiving/mount_check.ts";
-import type { NodeParts } from "./opening.ts";
+import type { NodeParts } from "./node_parts.ts";
 
 /** Sent on the wire. Later releases must keep responding to this call, even while they are pinned. */
 interface Report {

@@ -27,7 +27,7 @@ const sampleMs = 5_000;
 /** Shortest time that counts: a single write just after the start is no rate. */
 const spanMsMin = 1_000;
 
-/** Measures how often shards are written to, until it is stopped. */
+/** Measures how often shards are written to, between `start` and `stop`. */
 export class WriteRates extends PeriodicTask {
   readonly #config: WriteRatesConfig;
   #before: Sample;
@@ -41,7 +41,6 @@ export class WriteRates extends PeriodicTask {
     });
     this.#config = config;
     this.#before = this.#last = this.#sample();
-    this.start();
   }
 
   /** Returns the writes per second of a shard. */

@@ -23,6 +23,12 @@ import type { AdminOutcome } from "./state/member.ts";
 import { memberOfId } from "./state/meta_state.ts";
 import { type ClusterParts, proposeMeta, unreachableMember } from "./parts.ts";
 
+/** What an {@linkcode AccessCopy} uses. */
+export type AccessParts = ClusterParts & {
+  /** True if this node has a token from a flag or a file. */
+  readonly hasRootToken?: boolean;
+};
+
 const indexKind = jsonKind<null, number>("access-index");
 const keepKind = jsonKind<number, void>("access-keep", { isForMembers: true });
 
@@ -72,13 +78,13 @@ async function keepClosed({ machine, logger }: ClusterParts): Promise<void> {
 
 /** Keeps the copy of one node current. */
 export class AccessCopy {
-  readonly #parts: ClusterParts;
+  readonly #parts: AccessParts;
   readonly #observers: (() => void)[] = [];
   #isCurrent = false;
   #catchingUp: Promise<void> | undefined;
   #isStopped = false;
 
-  constructor(parts: ClusterParts) {
+  constructor(parts: AccessParts) {
     this.#parts = parts;
   }
 

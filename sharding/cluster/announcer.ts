@@ -8,15 +8,23 @@
  */
 import type { JobState } from "../../storage/env/mod.ts";
 import { pause } from "../shard/model/pause.ts";
+import type { LogEnds } from "./bootstrap/log_ends.ts";
 import type { ClusterParts } from "./parts.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import type { AdminOutcome, Member, MemberIntroduction } from "./state/member.ts";
 import { memberOfId, type MetaCommand } from "./state/meta_state.ts";
 
+/** What a node announces about itself. */
+export type AnnouncerParts = ClusterParts & {
+  readonly logEnds: Pick<LogEnds, "atStart">;
+  /** True if this node has a token from a flag or a file. */
+  readonly hasRootToken?: boolean;
+};
+
 /** Dependencies of an announcer. */
 export interface AnnouncerConfig {
-  readonly parts: ClusterParts;
+  readonly parts: AnnouncerParts;
   /** Proposes a command at the leader. @throws {ShardError} @throws {PeerCallError} */
   post(command: MetaCommand, deadlineMs: number): Promise<AdminOutcome>;
 }

@@ -7,14 +7,11 @@ import type { ClusterTime, NodeId, PeerChannel, RaftGroup } from "../../consensu
 import type { ByteWriter, Clock, Logger } from "../../storage/env/mod.ts";
 import type { GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 import type { NodeIdentity } from "./directory/identity.ts";
-import type { LogEnds } from "./bootstrap/log_ends.ts";
 import type { AdminOutcome, Member, MemberIntroduction } from "./state/member.ts";
 import { encodeMetaCommand, type MetaMachine } from "./directory/meta_machine.ts";
-import type { OwnSettingsSource } from "./state/member_settings.ts";
 import type { MetaCommand } from "./state/meta_state.ts";
 import { onlyHeldBy } from "./state/placement_state.ts";
 import { firstShards, type ShardsState } from "./state/shards_state.ts";
-import type { Survivor } from "./state/survivors.ts";
 
 /** A group, as the administration uses it. */
 export type AdminGroup = Pick<
@@ -48,22 +45,12 @@ export type KnownGroup =
   & GroupView
   & Pick<AdminGroup, "isChanging" | "term" | "membership">;
 
-/** Counters of a node's work, from any starting point. Sent between nodes as JSON. */
-export interface NodeUsage {
-  /** CPU time of the node's thread, and of its process. */
-  readonly threadSeconds: number;
-  readonly processSeconds: number;
-  /** Time in which the thread had work but did not run. Absent before release 0.4.0. */
-  readonly waitSeconds?: number;
-  /** Cores that the process may use. */
-  readonly coreCount: number;
-  /** Idle time of all cores of the machine; absent if the node may not read it. */
-  readonly idleSeconds?: number;
-  /** Requests that clients have sent to this node. */
-  readonly requestCount: number;
-}
-
-/** Dependencies of the administration. */
+/**
+ * What all features of the administration share: the node's identity, its connections and its groups.
+ *
+ * Add nothing here for one feature. It declares `ClusterParts & { … }` in its own file, and `ControlParts` in
+ * `server/node/admin/control.ts` joins those declarations.
+ */
 export interface ClusterParts {
   readonly identity: NodeIdentity;
   /** Introduction of this node, as it is now. */
@@ -87,43 +74,6 @@ export interface ClusterParts {
   readonly comingGroups?: readonly AdminGroup[];
   /** False on a witness and a router. */
   readonly holdsData: boolean;
-  /** Returns the shards that serve here, and the last attempt to split or merge that they have heard of. */
-  servingShards(): Pick<ShardsState, "current" | "epoch">;
-  /** Tells whether this node has a replica, and will not give it up for a list of shards before a step. */
-  keepsReplica?(groupId: number, step: number): boolean;
-  /** Tells whether this node has lost files, and stores nothing. */
-  cannotStore?(): boolean;
-  /** Returns the room on the disk of this node; undefined if it is not known. */
-  freeBytes(): number | undefined;
-  /** Returns size and load of the replica of a data group. */
-  replicaFigures(groupId: number): { readonly sizeBytes: number; readonly writesPerSecond: number };
-  /** Absent if the host does not measure it. */
-  readonly usage?: () => NodeUsage;
-  /** Returns a version of the oracle. @throws {ShardError} */
-  drawVersion?(
-    options: { readonly above: number; readonly deadlineMs: number },
-  ): number | Promise<number>;
-  /** Has all shards close a version. @throws {ShardError} */
-  reach?(version: number, options: { readonly deadlineMs: number }): Promise<void>;
-  /** Returns how far the data of a replica is; undefined on a node without data. */
-  replicaData?(groupId: number): Survivor["data"];
-  /** Asks a member if its replica of a data group is sound, and serves. @returns `false` without an answer. */
-  isSoundAt(group: AdminGroup, nodeId: NodeId): Promise<boolean>;
-  /** Tells whether this node has read all of its replica for an occasion, and found it sound. Begins to if not. */
-  isScrubbed(group: AdminGroup, occasion: string): boolean;
-  readonly logEnds: Pick<LogEnds, "atStart" | "of" | "remember" | "refresh">;
-  /** Replicas of each shard, if this node makes the cluster. */
-  readonly replicaCount?: number;
-  /** Addresses of possible members, as the node was started: for finding each other only. */
-  readonly hints: readonly string[];
-  readonly hasRootToken?: boolean;
-  readonly ownSettings?: OwnSettingsSource;
-  /** Returns the reason if this node admits no new member or data thread. */
-  readonly whyJoinRefused?: (
-    facts: { readonly isThread: boolean; readonly hasApiTokens: boolean },
-  ) => string | undefined;
-  /** Notes durably that this node was removed. @throws {DiskError} */
-  keepRemoval(reason: string): Promise<void>;
 }
 
 /** Returns the groups on this node, that of the members first. */

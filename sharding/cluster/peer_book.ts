@@ -38,8 +38,18 @@ import {
 } from "./bootstrap/members_question.ts";
 import { isThread } from "./state/machines.ts";
 import { memberOfId } from "./state/meta_state.ts";
+import type { LogEnds } from "./bootstrap/log_ends.ts";
 import { type ClusterParts, hasLeft, isCounted } from "./parts.ts";
 import { layoutFrom } from "./state/shard_layout.ts";
+
+/** What a {@linkcode PeerBook} uses. */
+export type PeerBookParts = ClusterParts & {
+  readonly logEnds: Pick<LogEnds, "of" | "remember" | "refresh">;
+  /** The addresses in `--cluster` and `--join`, which serve only to find members. */
+  readonly hints: readonly string[];
+  /** Records durably that this node was removed. @throws {DiskError} */
+  keepRemoval(reason: string): Promise<void>;
+};
 
 const lookMs = 1_000;
 const askMsMax = 1_000;
@@ -52,7 +62,7 @@ const foreignLogMs = 60_000;
 
 /** Keeps the addresses of the members. */
 export class PeerBook {
-  readonly #parts: ClusterParts;
+  readonly #parts: PeerBookParts;
   #members: readonly Member[] = [];
   #seals: unknown;
   /** Members learned from other nodes, by id. */
@@ -73,7 +83,7 @@ export class PeerBook {
   readonly #calledIds = new Set<NodeId>();
   readonly #stopping = new AbortController();
 
-  constructor(parts: ClusterParts) {
+  constructor(parts: PeerBookParts) {
     this.#parts = parts;
     this.#task = new PeriodicTask({
       clock: parts.clock,

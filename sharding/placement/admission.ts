@@ -21,6 +21,16 @@ import { type AdminGroup, type ClusterParts, groupsOf, proposeMeta } from "../cl
 import type { PlacementChange } from "../cluster/state/placement_state.ts";
 import { dataGroupId, type Placement, stepOf } from "../cluster/state/shards_state.ts";
 
+/** What the admission of a new replica uses. */
+export type AdmissionParts = ClusterParts & {
+  readonly replicas: {
+    /** Tells whether this node has a replica, and no list of shards before `step` will remove it. */
+    keeps(groupId: number, step: number): boolean;
+    loadOf(groupId: number): { readonly sizeBytes: number };
+    freeBytes(): number | undefined;
+  };
+};
+
 interface ReplicaQuestion {
   readonly groupId: number;
   readonly step: number;
@@ -37,7 +47,7 @@ const movedKind = jsonKind<PlacementChange, AdminOutcome>("moved");
 const askMsMax = 1_000;
 
 /** Answers the leaders of shards. */
-export function serveAdmission(parts: ClusterParts): void {
+export function serveAdmission(parts: AdmissionParts): void {
   const { calls, metaGroup, machine } = parts;
   calls.handle(stepKind, metaGroup, async (_, options) => {
     await metaGroup.confirmByQuorum(options);
@@ -52,7 +62,7 @@ export function serveAdmission(parts: ClusterParts): void {
     replicaKind,
     metaGroup,
     ({ groupId, step, sizeBytes }) =>
-      Promise.resolve(whyNoSpace(parts, sizeBytes) ?? parts.keepsReplica?.(groupId, step) === true),
+      Promise.resolve(whyNoSpace(parts, sizeBytes) ?? parts.replicas.keeps(groupId, step)),
   );
 }
 
@@ -62,7 +72,7 @@ export function serveAdmission(parts: ClusterParts): void {
  * @param state That of the meta group by which they are to be added.
  */
 export async function admit(
-  parts: ClusterParts,
+  parts: AdmissionParts,
   { group, state, added }: {
     readonly group: AdminGroup;
     readonly state: MetaState;
@@ -84,7 +94,7 @@ export async function admit(
   if (!await isNewest(parts, state)) return [];
   const deadlineMs = clock.monotonicMs() + askMsMax;
   for (const nodeId of asked) {
-    const question = { groupId, step, sizeBytes: parts.replicaFigures(groupId).sizeBytes };
+    const question = { groupId, step, sizeBytes: parts.replicas.loadOf(groupId).sizeBytes };
     const call = { kind: replicaKind, group: metaGroup, question };
     const answer = await calls.atNode(nodeId, call, { deadlineMs }).catch(failureOf);
     if (answer === true) admitted.push(nodeId);
@@ -95,10 +105,11 @@ export async function admit(
 
 /** Returns why a move cannot proceed, if that is known. It asks each destination about its largest shard. */
 export async function whyMovesWait(
-  { calls, metaGroup: group, identity, machine: { state }, freeBytes }: ClusterParts,
+  parts: AdmissionParts,
   shards: readonly ShardView[],
   options: Deadline,
 ): Promise<string | undefined> {
+  const { calls, metaGroup: group, identity, machine: { state } } = parts;
   const asked = new Set<string>();
   const bySize = shards.toSorted((left, right) => (right.sizeBytes ?? 0) - (left.sizeBytes ?? 0));
   for (const { id, leader, replicas, sizeBytes = 0 } of bySize) {
@@ -110,7 +121,7 @@ export async function whyMovesWait(
       asked.add(node);
       const question = { groupId: dataGroupId + id - 1, step: stepOf(state.shards), sizeBytes };
       const answer = nodeId === identity.nodeId
-        ? whyNoSpace({ identity, freeBytes }, sizeBytes)
+        ? whyNoSpace(parts, sizeBytes)
         : await calls.atNode(nodeId, { kind: replicaKind, group, question }, options).catch(
           failureOf,
         );
@@ -169,11 +180,11 @@ export function hasOnlyPlacedReplicas(
 }
 
 function whyNoSpace(
-  parts: Pick<ClusterParts, "identity" | "freeBytes">,
+  parts: AdmissionParts,
   sizeBytes: number,
 ): string | undefined {
   // The copy, and the merges of its tables.
-  const [neededBytes, freeBytes] = [2 * sizeBytes, parts.freeBytes() ?? Infinity];
+  const [neededBytes, freeBytes] = [2 * sizeBytes, parts.replicas.freeBytes() ?? Infinity];
   if (freeBytes >= neededBytes) return undefined;
   return `it needs up to ${neededBytes} bytes, and ${parts.identity.nodeName} has ${freeBytes} free`;
 }

@@ -25,10 +25,17 @@ import {
   loadBetween,
   nearerToClients,
   type NodeLoad,
+  type NodeUsage,
   throttledPercent,
   type UsageReport,
   wouldSpreadingHelp,
 } from "./node_loads.ts";
+
+/** What the choice of a leader layout uses. */
+export type PlannerParts = ClusterParts & {
+  /** Reads the CPU and request counters. Absent if the host does not measure them. */
+  readonly usage?: () => NodeUsage;
+};
 
 const usageKind = jsonKind<null, UsageReport | null>("usage", { isForMembers: true });
 
@@ -43,14 +50,14 @@ type Change = LeaderChoice & { readonly cause: keyof typeof sampleCounts };
 
 /** Samples the nodes, and changes the layout when that has been due for long enough. */
 export class LayoutPlanner {
-  readonly #parts: ClusterParts;
+  readonly #parts: PlannerParts;
   readonly #task: PeriodicTask;
   /** The last report of each node, and the shortest round trip to it. */
   #samples = new Map<NodeId, { readonly report: UsageReport; readonly roundTripMs: number }>();
   /** The change that the last samples have called for, and their number. */
   #due: (Change & { readonly count: number }) | undefined;
 
-  constructor(parts: ClusterParts) {
+  constructor(parts: PlannerParts) {
     this.#parts = parts;
     this.#task = new PeriodicTask({
       clock: parts.clock,

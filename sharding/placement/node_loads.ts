@@ -3,8 +3,22 @@
  *
  * @module
  */
-import type { NodeUsage } from "../cluster/parts.ts";
 import type { Member } from "../cluster/state/member.ts";
+
+/** Counters of a node's work, from any starting point. Sent between nodes as JSON. */
+export interface NodeUsage {
+  /** CPU time of the node's thread, and of its process. */
+  readonly threadSeconds: number;
+  readonly processSeconds: number;
+  /** Time in which the thread had work but did not run. Absent before release 0.4.0. */
+  readonly waitSeconds?: number;
+  /** Cores that the process may use. */
+  readonly coreCount: number;
+  /** Idle time of all cores of the machine; absent if the node may not read it. */
+  readonly idleSeconds?: number;
+  /** Requests that clients have sent to this node. */
+  readonly requestCount: number;
+}
 
 /** A node's counters at a time of its own monotonic clock. */
 export interface UsageReport extends NodeUsage {

@@ -10,12 +10,20 @@ import { layoutFrom } from "../cluster/state/shard_layout.ts";
 import { planMerge, planSplit } from "../cluster/state/shards_state.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 
+/** What the order of a split or a merge uses. */
+export type ReshardParts = ClusterParts & {
+  readonly replicas: {
+    loadOf(groupId: number): { readonly sizeBytes: number };
+    freeBytes(): number | undefined;
+  };
+};
+
 /** Asks a member what it lacks for a copy of some groups. */
 const roomKind = jsonKind<readonly number[], string | null>("room", { isForMembers: true });
 
 /** Begins a split or a merge, or tells what it would make. */
 export async function reshard(
-  parts: ClusterParts,
+  parts: ReshardParts,
   command: Extract<AdminCommand, { kind: "split" | "merge" }>,
   options: { readonly deadlineMs: number },
 ): Promise<AdminOutcome> {
@@ -47,7 +55,7 @@ export async function reshard(
 }
 
 /** Answers other nodes if this one has room for a copy of some shards. */
-export function serveRoom(parts: ClusterParts): void {
+export function serveRoom(parts: ReshardParts): void {
   parts.calls.handle(
     roomKind,
     parts.metaGroup,
@@ -57,7 +65,7 @@ export function serveRoom(parts: ClusterParts): void {
 
 /** Returns the reason if a member has no room for a copy of some shards beside them. */
 async function whyNoRoom(
-  parts: ClusterParts,
+  parts: ReshardParts,
   sources: readonly number[],
   options: { readonly deadlineMs: number },
 ): Promise<string | undefined> {
@@ -79,12 +87,12 @@ async function whyNoRoom(
   return lacks.find((lack) => lack !== null) ?? undefined;
 }
 
-function lackOf(parts: ClusterParts, sources: readonly number[]): string | null {
+function lackOf(parts: ReshardParts, sources: readonly number[]): string | null {
   if (!parts.holdsData) return null;
   // The copy takes one size. Concurrent writes, the replaced tables that its cursor keeps, and the snapshot for a
   // follower that falls behind can take another.
-  const neededBytes = 2 * sources.reduce((sum, id) => sum + parts.replicaFigures(id).sizeBytes, 0);
-  const freeBytes = parts.freeBytes() ?? Infinity;
+  const neededBytes = 2 * sources.reduce((sum, id) => sum + parts.replicas.loadOf(id).sizeBytes, 0);
+  const freeBytes = parts.replicas.freeBytes() ?? Infinity;
   if (freeBytes >= neededBytes) return null;
   return `It needs up to ${neededBytes} bytes, and ${parts.identity.nodeName} has ${freeBytes} free`;
 }

@@ -25,6 +25,7 @@ import { StorageError } from "../../storage/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import type { AdminCommand, AdminOutcome, RecoveryView } from "../cluster/state/member.ts";
 import { memberOfId, memberOfName, type MetaState } from "../cluster/state/meta_state.ts";
+import type { Oracle } from "../cluster/oracle.ts";
 import { type ClusterParts, groupsOf, proposeMeta, shardsOf } from "../cluster/parts.ts";
 import { floorOf, keeps } from "../cluster/state/placement_state.ts";
 import { roleOf } from "../cluster/state/cluster_role.ts";
@@ -37,6 +38,12 @@ import {
 } from "../cluster/state/shards_state.ts";
 import { canGoOn, heirsOf, membershipOf, type Survivor } from "../cluster/state/survivors.ts";
 import type { Deadline } from "../../storage/env/mod.ts";
+
+/** What the forced recovery of shards uses. */
+export type RecoveryParts = ClusterParts & {
+  readonly oracle: Pick<Oracle, "draw">;
+  readonly replicas: { progressOf(groupId: number): Survivor["data"] };
+};
 
 /** The answer of one member. */
 interface Report {
@@ -54,13 +61,13 @@ const askMsMax = 2_000;
 const termLeap = 100_000;
 
 /** Answers the leader of the meta group. */
-export function serveRecovery(parts: ClusterParts): void {
+export function serveRecovery(parts: RecoveryParts): void {
   parts.calls.handle(replicasKind, parts.metaGroup, ({ step }) => reportOf(parts, step));
 }
 
 /** Gives members up for good, or tells what that would do. @throws {ConsensusError} */
 export async function giveUp(
-  parts: ClusterParts,
+  parts: RecoveryParts,
   { names, isDry }: Extract<AdminCommand, { kind: "give_up" }>,
   options: Deadline,
 ): Promise<AdminOutcome> {
@@ -120,7 +127,7 @@ export async function giveUp(
   ];
   const hasVersion = !replays && stopped.length > 0;
   const above = Math.max(0, ...stale.map(({ lastVersion }) => lastVersion));
-  const version = hasVersion ? await parts.drawVersion?.({ ...options, above }) : undefined;
+  const version = hasVersion ? await parts.oracle.draw(1, { ...options, above }) : undefined;
   const outcome = await proposeMeta(parts, {
     kind: "give_up",
     nodeIds,
@@ -134,7 +141,7 @@ export async function giveUp(
 }
 
 /** Takes the steps of all recoveries that are due on this node. @throws {ConsensusError} */
-export async function keepRecoveries(parts: ClusterParts, options: Deadline): Promise<void> {
+export async function keepRecoveries(parts: RecoveryParts, options: Deadline): Promise<void> {
   const { machine: { state }, identity, metaGroup } = parts;
   if (state.clusterId !== identity.clusterId) return;
   const open: ShardRecord[] = [];
@@ -170,7 +177,7 @@ export async function keepRecoveries(parts: ClusterParts, options: Deadline): Pr
 
 /** Asks all members for their replicas. One that does not know the question would stop at a recovery. */
 async function survey(
-  parts: ClusterParts,
+  parts: RecoveryParts,
   { but = [], step }: { readonly but?: readonly NodeId[]; readonly step?: number },
   options: Deadline,
 ): Promise<readonly Report[] | Refusal> {
@@ -200,14 +207,14 @@ async function survey(
 }
 
 /** Returns the replicas of this node. @throws {PeerCallError} `refused` while they may still change. */
-async function reportOf(parts: ClusterParts, step: number | undefined): Promise<Report> {
+async function reportOf(parts: RecoveryParts, step: number | undefined): Promise<Report> {
   const { machine, identity: { nodeId }, channel } = parts;
   if (step !== undefined) await fence(parts, step);
   const { members, leaving } = machine.state;
   return {
     replicas: groupsOf(parts).slice(1).map((group) => {
       const { groupId } = group;
-      return { ...group.stand(), nodeId, groupId, data: parts.replicaData?.(groupId) };
+      return { ...group.stand(), nodeId, groupId, data: parts.replicas.progressOf(groupId) };
     }),
     connectedIds: [...members, ...leaving].map((member) => member.nodeId)
       .filter((other) => channel.isConnected(other)),

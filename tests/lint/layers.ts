@@ -78,7 +78,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/links"],
   ["server/node/files"],
   ["server/node/admin"],
-  ["server/node"],
+  ["server/node", "server/node/startup"],
 
   [
     "client",

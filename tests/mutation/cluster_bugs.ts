@@ -9,6 +9,20 @@ import type { PlantedBug } from "./mutant_runner.ts";
 /** Every one of them. */
 export const clusterBugs: readonly PlantedBug[] = [
   {
+    name: "a node releases its lock without waiting for the stops that wait for peers",
+    file: "server/node/startup/start_node.ts",
+    find: "opened.defer(() => runner.drain());",
+    replace: "",
+    tests: ["tests/server/node/startup/start_node_test.ts"],
+  },
+  {
+    name: "a node closes its data while its services run",
+    file: "server/node/startup/start_node.ts",
+    find: "opened.defer(() => runner.stop());",
+    replace: "",
+    tests: ["tests/server/node/startup/start_node_test.ts"],
+  },
+  {
     name: "the time of the cluster follows any jump of a clock",
     file: "consensus/peers/cluster_time.ts",
     find: "Math.abs(gap) <= this.#boundMicros || (gap > 0 && isBelieved)",

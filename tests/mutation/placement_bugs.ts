@@ -190,8 +190,8 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...admission,
     name: "a node gives its word for any step",
-    find: "keepsReplica?.(groupId, step)",
-    replace: "keepsReplica?.(groupId, 0)",
+    find: "replicas.keeps(groupId, step)",
+    replace: "replicas.keeps(groupId, 0)",
   },
   {
     ...admission,

@@ -47,8 +47,8 @@ import {
 } from "../../../sharding/cluster/parts.ts";
 import { cancelMoves, orderMoves } from "../../../sharding/placement/placement_orders.ts";
 import { isFullyReplicated, partlyReplicated } from "../../../sharding/placement/leader_layout.ts";
-import { giveUp } from "../../../sharding/placement/shard_recovery.ts";
-import { reshard } from "../../../sharding/placement/reshard_order.ts";
+import { giveUp, type RecoveryParts } from "../../../sharding/placement/shard_recovery.ts";
+import { reshard, type ReshardParts } from "../../../sharding/placement/reshard_order.ts";
 import {
   expectedLayoutOf,
   recordOfAcceptance,
@@ -74,7 +74,7 @@ const finishMsMax = 2_000;
 
 /** Dependencies of admin commands. */
 export interface AdminContext {
-  readonly parts: ClusterParts;
+  readonly parts: ReshardParts & RecoveryParts;
   readonly keeper: Pick<ClusterKeeper, "bestVoter"> & Partial<Pick<ClusterKeeper, "loads">>;
 }
 

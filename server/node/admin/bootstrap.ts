@@ -8,20 +8,33 @@ import { ConsensusError } from "../../../consensus/mod.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../../../sharding/cluster/parts.ts";
 import { withoutEtcdUrl } from "../../../sharding/cluster/state/member.ts";
 import type { StaleShard } from "../../../sharding/cluster/state/reconciliation_state.ts";
-import { recoveredShards } from "../../../sharding/cluster/state/shards_state.ts";
+import { recoveredShards, type ShardsState } from "../../../sharding/cluster/state/shards_state.ts";
+import type { Survivor } from "../../../sharding/cluster/state/survivors.ts";
 import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 
+/** What the first leader of a new or recovered cluster uses. */
+export type BootstrapParts = ClusterParts & {
+  readonly replicas: {
+    servingShards(): Pick<ShardsState, "current" | "epoch">;
+    progressOf(groupId: number): Survivor["data"];
+  };
+  /** Closes a version in all shards. @throws {ShardError} */
+  readonly readGate: { reach(version: number, options: Deadline): Promise<void> };
+  /** The replicas of each shard of a new cluster. */
+  readonly replicaCount?: number;
+};
+
 /** Writes the members table of a new cluster, with its founders. */
-export async function writeMembersTable(parts: ClusterParts, options: Deadline): Promise<void> {
+export async function writeMembersTable(parts: BootstrapParts, options: Deadline): Promise<void> {
   const { identity, who, machine } = parts;
   const { clusterId, protocol } = identity;
   if (machine.state.clusterId !== "") {
     if (machine.state.clusterId === clusterId) return;
     // The folder was turned into a new cluster (`recover_quorum.ts`).
     const { nodeId } = identity;
-    const shards = recoveredShards(shardsOf(parts), parts.servingShards());
+    const shards = recoveredShards(shardsOf(parts), parts.replicas.servingShards());
     const copies = parts.dataGroups.map(({ groupId }) => (
-      { groupId, lastVersion: parts.replicaData?.(groupId)?.lastVersion ?? 0 }
+      { groupId, lastVersion: parts.replicas.progressOf(groupId)?.lastVersion ?? 0 }
     ));
     // A standby takes its definitions from the archive.
     const mayDiffer = copies.length > 1 && !roleOf(machine.state).replays;
@@ -31,7 +44,7 @@ export async function writeMembersTable(parts: ClusterParts, options: Deadline):
     const command = { kind, clusterId, nodeId, shards, stale, version } as const;
     await proposeMeta(parts, command, options);
     // An idle shard without an oracle would go on serving reads at a version from before the recovery.
-    if (copies.length === 1) await parts.reach?.(version, options);
+    if (copies.length === 1) await parts.readGate.reach(version, options);
     return;
   }
   const members = identity.founders.map((member) =>

@@ -15,7 +15,7 @@ import {
 } from "../../../consensus/mod.ts";
 import { toCallError } from "../../../sharding/shard/model/failures.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
-import { AccessCopy } from "../../../sharding/cluster/access_calls.ts";
+import { AccessCopy, type AccessParts } from "../../../sharding/cluster/access_calls.ts";
 import {
   type AccessState,
   emptyAccess,
@@ -31,12 +31,13 @@ import {
 import { campaignAlong } from "./leader_affinity.ts";
 import { serveAdmission } from "../../../sharding/placement/admission.ts";
 import type { Deadline, JobState } from "../../../storage/env/mod.ts";
-import { Announcer } from "../../../sharding/cluster/announcer.ts";
+import { Announcer, type AnnouncerParts } from "../../../sharding/cluster/announcer.ts";
 import { Balancer } from "../../../sharding/placement/balancer.ts";
-import { LayoutPlanner } from "../../../sharding/placement/layout_planner.ts";
+import { LayoutPlanner, type PlannerParts } from "../../../sharding/placement/layout_planner.ts";
 import { serveClaims } from "../../../sharding/cluster/bootstrap/founding.ts";
 import { ClusterJournal } from "../../../sharding/cluster/journal.ts";
 import { ClusterKeeper } from "./keeper.ts";
+import type { KeeperParts } from "./keeper_facts.ts";
 import { isThread } from "../../../sharding/cluster/state/machines.ts";
 import type {
   AdminCommand,
@@ -48,28 +49,39 @@ import type {
   RunOptions,
 } from "../../../sharding/cluster/state/member.ts";
 import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
+import { type AdminGroup, hasLeft, proposeMeta } from "../../../sharding/cluster/parts.ts";
+import { goneFrom, PeerBook, type PeerBookParts } from "../../../sharding/cluster/peer_book.ts";
 import {
-  type AdminGroup,
-  type ClusterParts,
-  hasLeft,
-  proposeMeta,
-} from "../../../sharding/cluster/parts.ts";
-import { goneFrom, PeerBook } from "../../../sharding/cluster/peer_book.ts";
-import { SettingsReporter } from "../../../sharding/cluster/settings_reporter.ts";
+  SettingsReporter,
+  type SettingsReporterConfig,
+} from "../../../sharding/cluster/settings_reporter.ts";
 import { serveRecovery } from "../../../sharding/placement/shard_recovery.ts";
 import { serveCopies } from "../../../sharding/placement/shards_view.ts";
 import { answerSpare, serveSpare } from "../../../sharding/placement/sparing.ts";
 import { clusterView, LagMeter, type LagMeterConfig, serveFollowers } from "./view.ts";
-import { serveRoom } from "../../../sharding/placement/reshard_order.ts";
-import { checkMembersTable, writeMembersTable } from "./bootstrap.ts";
-import { serveJoins } from "./joins.ts";
+import { type ReshardParts, serveRoom } from "../../../sharding/placement/reshard_order.ts";
+import { type BootstrapParts, checkMembersTable, writeMembersTable } from "./bootstrap.ts";
+import { type JoinParts, serveJoins } from "./joins.ts";
 import { EventRecorder } from "./events.ts";
 import { preview } from "./preview.ts";
 import { dailyCountOf, undoEventsPerDayMax } from "../../../sharding/cluster/state/event_limit.ts";
 import { backlogOf } from "./removal_backlog.ts";
 import { followRemoval } from "./removal_wait.ts";
-import { ClusterStatus } from "./status.ts";
+import { ClusterStatus, type StatusParts } from "./status.ts";
 import { StopGuard } from "./stop_guard.ts";
+
+/** What the features of the administration need, as each declares it. */
+export type ControlParts =
+  & AccessParts
+  & AnnouncerParts
+  & BootstrapParts
+  & JoinParts
+  & KeeperParts
+  & PeerBookParts
+  & PlannerParts
+  & ReshardParts
+  & StatusParts
+  & Pick<SettingsReporterConfig, "ownSettings">;
 
 /** The previous release responds with null to a command that it does not know. */
 const adminKind = jsonKind<AdminCommand, AdminOutcome | null>("admin");
@@ -87,7 +99,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   created: Promise<void> = Promise.resolve();
   readonly stopGuard: StopGuard;
   readonly #events: EventRecorder;
-  readonly #parts: ClusterParts;
+  readonly #parts: ControlParts;
   readonly #keeper: ClusterKeeper;
   readonly #planner: LayoutPlanner;
   readonly #peers: PeerBook;
@@ -103,7 +115,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   #damage: string | undefined;
   #filesReport: string | undefined;
 
-  constructor(parts: ClusterParts) {
+  constructor(parts: ControlParts) {
     super(parts);
     this.#parts = parts;
     this.stopGuard = new StopGuard(parts, this);

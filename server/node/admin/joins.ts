@@ -20,13 +20,23 @@ import { layoutFrom } from "../../../sharding/cluster/state/shard_layout.ts";
 import { shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
 import { checkMembersTable } from "./bootstrap.ts";
 
+/** What the admission of a new member uses. */
+export type JoinParts = ClusterParts & {
+  /** True if this node has a token from a flag or a file. */
+  readonly hasRootToken?: boolean;
+  /** Returns the reason if this node admits no new member or data thread. */
+  readonly whyJoinRefused?: (
+    facts: { readonly isThread: boolean; readonly hasApiTokens: boolean },
+  ) => string | undefined;
+};
+
 const joinKind = jsonKind<JoinQuestion, MembershipGrant>("join");
 const threadKind = jsonKind<JoinQuestion, MembershipGrant>("join_thread");
 
 const joinMsMax = 15_000;
 
 /** Answers requests to join. @param removal Says why this node is no longer a member, if so. */
-export function serveJoins(parts: ClusterParts, removal: () => string | undefined): void {
+export function serveJoins(parts: JoinParts, removal: () => string | undefined): void {
   const { channel, calls, metaGroup } = parts;
   channel.onAsk("join", (body) => forwardJoin(parts, unpackBody(body), removal()));
   for (const kind of [joinKind, threadKind]) {
@@ -35,7 +45,7 @@ export function serveJoins(parts: ClusterParts, removal: () => string | undefine
 }
 
 async function forwardJoin(
-  parts: ClusterParts,
+  parts: JoinParts,
   asked: JoinQuestion,
   removal: string | undefined,
 ): Promise<Uint8Array> {
@@ -62,7 +72,7 @@ async function forwardJoin(
 
 /** Adds a node. @throws {PeerCallError} `refused` if a living member has its name. */
 async function addMember(
-  parts: ClusterParts,
+  parts: JoinParts,
   asked: JoinQuestion,
   deadlineMs: number,
 ): Promise<MembershipGrant> {

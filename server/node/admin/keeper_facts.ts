@@ -4,20 +4,26 @@
  * @module
  */
 import type { FollowerStatus, Membership, NodeId } from "../../../consensus/mod.ts";
-import {
-  type AdminGroup,
-  type ClusterParts,
-  placedGroupsOf,
-  shardGroupsOf,
-} from "../../../sharding/cluster/parts.ts";
+import { type AdminGroup, placedGroupsOf, shardGroupsOf } from "../../../sharding/cluster/parts.ts";
 import { memberOfName, type MetaState } from "../../../sharding/cluster/state/meta_state.ts";
 import { type Placement, recordsOf } from "../../../sharding/cluster/state/shards_state.ts";
+import type { AdmissionParts } from "../../../sharding/placement/admission.ts";
 import { recentOrder } from "../../../sharding/placement/leader_layout.ts";
+import type { RecoveryParts } from "../../../sharding/placement/shard_recovery.ts";
 import { isAbreast, type PlanInput } from "./membership_plan.ts";
 import { chooseMetaVoters, expectedMetaVoters, isReachable } from "./voter_choice.ts";
 
 /** What the keeper uses of a node. */
-export type KeeperParts = ClusterParts;
+export type KeeperParts = AdmissionParts & RecoveryParts & {
+  readonly replicas: {
+    /** True if this node has lost files. */
+    readonly cannotStore: boolean;
+    /** Tells whether a scrub for this occasion has found the local replica intact. Begins one if none has run. */
+    isScrubbed(group: AdminGroup, occasion: string): boolean;
+    /** Asks another member whether its replica is intact and serves. Returns false without a response. */
+    isSoundAt(group: AdminGroup, nodeId: NodeId): Promise<boolean>;
+  };
+};
 
 /** A Raft group, as this node sees it now. */
 export interface GroupStatus {
@@ -115,8 +121,8 @@ export function gatherFacts(
     chosen: placement === undefined ? chosenVoters(parts, group, lostSinceMs) : undefined,
     retainedIds: isMeta ? removedVotersOfShards(parts) : [],
     isUnverified: placement?.before !== undefined &&
-      !parts.isScrubbed(group, `move ${placement.revision}`),
-    cannotStore: parts.cannotStore?.() === true,
+      !parts.replicas.isScrubbed(group, `move ${placement.revision}`),
+    cannotStore: parts.replicas.cannotStore,
     isClockSkewed: time.isOff,
     onlyShard: shards.length === 1 ? { leaderId: shards[0].leaderId } : undefined,
     areLeadersTogether,

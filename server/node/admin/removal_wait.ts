@@ -7,7 +7,7 @@
  * @module
  */
 import { isCallFailure, type NodeId } from "../../../consensus/mod.ts";
-import { type ClusterParts, hasLeft, shardGroupsOf } from "../../../sharding/cluster/parts.ts";
+import { hasLeft, shardGroupsOf } from "../../../sharding/cluster/parts.ts";
 import { idsCalled, votingMembers } from "../../../sharding/cluster/state/machines.ts";
 import {
   type AdminOutcome,
@@ -17,13 +17,13 @@ import {
   type ShardView,
 } from "../../../sharding/cluster/state/member.ts";
 import { memberOfId, memberOfName } from "../../../sharding/cluster/state/meta_state.ts";
-import { whyMovesWait } from "../../../sharding/placement/admission.ts";
+import { type AdmissionParts, whyMovesWait } from "../../../sharding/placement/admission.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { Deadline } from "../../../storage/env/mod.ts";
 
 /** Dependencies of {@linkcode followRemoval}. */
 export interface RemovalContext {
-  readonly parts: ClusterParts;
+  readonly parts: AdmissionParts;
   /** Takes the next step. */
   step(command: RemoveCommand, options: Deadline): Promise<AdminOutcome>;
   shards(options: Deadline): Promise<readonly ShardView[]>;

@@ -36,17 +36,24 @@ import type { ReportsState } from "../../../sharding/cluster/state/member_settin
 import { LagMeter } from "./view.ts";
 import { votingMembers } from "../../../sharding/cluster/state/machines.ts";
 
+/** What a {@linkcode ClusterStatus} uses. */
+export type StatusParts = ClusterParts & {
+  readonly replicas: {
+    loadOf(groupId: number): { readonly sizeBytes: number; readonly writesPerSecond: number };
+  };
+};
+
 /** The read-only part of a {@linkcode ClusterAdmin}. */
 export class ClusterStatus {
   /** Of each replica, by its group. */
   protected readonly lags = new Map<AdminGroup, LagMeter>();
-  readonly #parts: ClusterParts;
+  readonly #parts: StatusParts;
   readonly #joining: JoinProgress;
   #moves: { readonly of: ShardsState; readonly isMoving: boolean } | undefined;
   #map: { readonly of: ShardsState | undefined; readonly map: ShardMap } | undefined;
   #leadership = { sum: 0, role: "", changedAtMs: -Infinity };
 
-  constructor(parts: ClusterParts) {
+  constructor(parts: StatusParts) {
     this.#parts = parts;
     this.#joining = new JoinProgress(parts, (group) => this.lags.get(group)?.lagMs);
   }
@@ -199,11 +206,11 @@ export class ClusterStatus {
 
   /** Returns what this node knows of its copies; nothing without data. */
   protected copies(): readonly CopyReport[] {
-    const { holdsData, replicaFigures } = this.#parts;
+    const { holdsData, replicas } = this.#parts;
     return (holdsData ? groupsOf(this.#parts).slice(1) : []).map((group) => {
       const { groupId, leaderId, term } = group;
       const lagMs = this.lags.get(group)?.lagMs;
-      return { groupId, leaderId, term, lagMs, ...replicaFigures(groupId) };
+      return { groupId, leaderId, term, lagMs, ...replicas.loadOf(groupId) };
     });
   }
 

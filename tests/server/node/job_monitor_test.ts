@@ -7,6 +7,7 @@ import { ManualClock } from "../../support/manual_clock.ts";
 function monitored() {
   const clock = new ManualClock();
   const monitor = new JobMonitor(clock);
+  monitor.start();
   let current: readonly JobSample[] = [];
   monitor.add(() => current);
   return (durationMs: number, ...samples: JobSample[]) => {

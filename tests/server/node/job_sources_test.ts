@@ -148,6 +148,7 @@ function breakMethod<Host extends object>(host: Host, name: keyof Host, error: E
 /** Watches the jobs of an audit. */
 function watchingAudit(audited: Audited): Watched & AsyncDisposable {
   const jobs = new JobMonitor(audited.app.clock);
+  jobs.start();
   jobs.add(() => audited.app.server.audit.jobs());
   return {
     nodes: () => [{ jobs }],

@@ -17,6 +17,7 @@ function open(shardCount: number) {
   );
   const replicas = counts.map((counts) => ({ counts }));
   const rates = new WriteRates({ clock, replicas: () => replicas });
+  rates.start();
   return { clock, counts, perSecond: () => replicas.map((replica) => rates.perSecondOf(replica)) };
 }
 

@@ -17,6 +17,7 @@ import { dataGroupId, metaGroupId } from "../../../sharding/cluster/directory/da
 import type { AdminOutcome, Member } from "../../../sharding/cluster/state/member.ts";
 import { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
 import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
+import type { ControlParts } from "../../../server/node/admin/control.ts";
 import type { AdminGroup, ClusterParts } from "../../../sharding/cluster/parts.ts";
 import { GroupCalls, packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { ByteWriter, silentLogger } from "../../../storage/env/mod.ts";
@@ -221,7 +222,7 @@ export class FakeCluster {
   readonly logged: string[] = [];
   /** Ends of the members' logs, by id. That of this node was 1. */
   readonly ends = new Map<NodeId, number>();
-  readonly logEnds: ClusterParts["logEnds"] = {
+  readonly logEnds: ControlParts["logEnds"] = {
     atStart: 1,
     of: (nodeId) => this.ends.get(nodeId) ?? 0,
     remember: (nodeId, end) => void this.ends.set(nodeId, end),
@@ -289,7 +290,7 @@ export class FakeCluster {
     return cluster;
   }
 
-  get parts(): ClusterParts {
+  get parts(): ControlParts {
     const group = this.meta as unknown as ClusterParts["metaGroup"];
     const propose: ClusterParts["metaGroup"]["propose"] = (encode) => this.#propose(encode);
     const metaGroup = new Proxy(group, {
@@ -325,11 +326,19 @@ export class FakeCluster {
       metaGroup,
       dataGroups: this.shards as unknown as readonly AdminGroup[],
       holdsData: true,
-      servingShards: () => ({ current: [], epoch: 0 }),
-      freeBytes: () => undefined,
-      replicaFigures: () => ({ sizeBytes: 100, writesPerSecond: 2 }),
-      isScrubbed: () => !this.damagedIds.includes(this.parts.identity.nodeId),
-      isSoundAt: (_group, nodeId) => Promise.resolve(!this.damagedIds.includes(nodeId)),
+      replicas: {
+        cannotStore: false,
+        servingShards: () => ({ current: [], epoch: 0 }),
+        keeps: () => false,
+        freeBytes: () => undefined,
+        loadOf: () => ({ sizeBytes: 100, writesPerSecond: 2 }),
+        progressOf: () => undefined,
+        isScrubbed: () => !this.damagedIds.includes(this.parts.identity.nodeId),
+        isSoundAt: (_group: AdminGroup, nodeId: NodeId) =>
+          Promise.resolve(!this.damagedIds.includes(nodeId)),
+      },
+      oracle: { draw: () => this.clock.wallMicros() },
+      readGate: { reach: () => Promise.resolve() },
       logEnds: this.logEnds,
       hints: this.hints,
       keepRemoval: (reason) => Promise.resolve(void this.removals.push(reason)),

@@ -84,7 +84,8 @@ Deno.test("isNewest() is false without an answer of the leader", async () => {
 Deno.test("serveAdmission() takes a replica that the node keeps, if it has room for two", async () => {
   const { cluster } = await open();
   const keepsReplica = (groupId: number, step: number) => groupId === 2 && step <= 7;
-  serveAdmission({ ...cluster.parts, keepsReplica, freeBytes: () => 200 });
+  const replicas = { ...cluster.parts.replicas, keeps: keepsReplica, freeBytes: () => 200 };
+  serveAdmission({ ...cluster.parts, replicas });
   cluster.meta.ledBy(2);
   const ask = (step: number, sizeBytes: number) =>
     cluster.channel.receive("takes_replica", 1, { groupId: 2, step, sizeBytes }, Infinity);
@@ -132,16 +133,17 @@ function shardSetOf({ machine, clock }: FakeCluster, epoch: number) {
     ...{ machine, clock, logger: silentLogger, holdsData: true },
     held: { epoch, serving: [record], coming: [], placed: [record] },
     keep: () => clock.sleep(1_000),
-    open: () => Promise.reject(new Error("It is open")),
     route: () => {},
     placing: { clusterId: "c", keeps: (one) => keeps(one, member(1)), route: () => {} },
-    remove: ({ groupId }) => Promise.resolve(void removed.push(groupId)),
     onFatal: (error) => {
       throw error;
     },
   });
   set.adopt([{ groupId: 2, record, replica: { isServing: true } } as ShardParts]);
-  set.start();
+  set.start({
+    open: () => Promise.reject(new Error("It is open")),
+    remove: ({ groupId }) => Promise.resolve(void removed.push(groupId)),
+  });
   return { set, removed };
 }
 

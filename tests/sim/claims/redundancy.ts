@@ -5,7 +5,7 @@
  * @module
  */
 import type { Membership } from "../../../consensus/mod.ts";
-import type { NodeParts } from "../../../server/node/opening.ts";
+import type { NodeParts } from "../../../server/node/node_parts.ts";
 import type { ShardSet } from "../../../server/node/shard_set.ts";
 import type { SimMember } from "../../sharding/cluster/sim_members.ts";
 import type { Site } from "../switchover/sites.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { followRemoval } from "../../../server/node/admin/removal_wait.ts";
-import type { ClusterParts } from "../../../sharding/cluster/parts.ts";
+import type { AdmissionParts } from "../../../sharding/placement/admission.ts";
 import { type AdminOutcome, refused } from "../../../sharding/cluster/state/member.ts";
 import { isLongRun } from "../../support/share.ts";
 import { RemovalScene } from "./removal_scene.ts";
@@ -34,7 +34,7 @@ function repeated(voters: readonly number[], response: AdminOutcome): Promise<Ad
     machine: { state: { members: [{ nodeId: 1, name: "n1", role: "data" }], leaving } },
     metaGroup: groupOf([1]),
     dataGroups: [groupOf(voters)],
-  } as unknown as ClusterParts;
+  } as unknown as AdmissionParts;
   const context = {
     parts,
     step: () => Promise.resolve(response),
