@@ -57,22 +57,19 @@ import { freshnessQuery } from "../../wire/parameters.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { identityOfBatch } from "./batch_identity.ts";
 import { refusalOf } from "./commands.ts";
-import { type Asked, type BatchPart, type Given, isOperation } from "./batch_items.ts";
+import {
+  type Asked,
+  type BatchPart,
+  type Given,
+  isOperation,
+  type KeyedBatch,
+} from "./batch_items.ts";
 import { isMismatch, mayBeRefused, runNumbered } from "./legacy_numbering.ts";
 import { mayShift } from "./legacy_survey.ts";
 import { findInvalidJson } from "./declared_json.ts";
-import { refusingJobEdits } from "../queues/queue_links.ts";
 import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
-import {
-  isOfQueue,
-  planQueueOperations,
-  queueResultOf,
-  refusingUnplanned,
-  refusingUnread,
-  rolesOfBatch,
-  settleQueueResults,
-} from "../queues/queue_batch.ts";
-import { acknowledgedKeysOf, orEarlierResults, runTogether } from "../queues/queue_batch_acks.ts";
+import { isOfQueue, queueResultOf } from "../queues/queue_batch.ts";
+import { needsQueuePlan, planQueueWork, type QueuePlan } from "../queues/queue_batch_plan.ts";
 import { enqueueSchema, readEnqueue } from "../queues/queue_enqueue.ts";
 import { outcome } from "../queues/queue_requests.ts";
 import { responseNumber } from "../../wire/numbers.ts";
@@ -130,89 +127,109 @@ export const batchRoutes = [workerRoute({
   problems: [...writeProblems, "not_home"],
   async handle(exchange, query) {
     const { deadlineMs, context: { clock, database } } = exchange;
+    const shape = { isExact: query.exact };
+
+    // 1. Parse and authorize the items.
     const { form, bytes, value } = await readLargeMessage(exchange, batchSizeBytesMax, batchShape);
     const body = { form, bytes, items: readFields(batchFields, value).operations };
     const given = await runSteps(readBatch(exchange, body.items), clock);
     exchange.touched = { asked: given as Asked };
     exchange.resources.countOperations(given.length);
     const request = await runSteps(identityOfBatch(exchange, body), clock);
-    const shape = { isExact: query.exact };
-    const hasQueues = given.some(isOfQueue);
+
+    // 2. Reserve memory for the values to be read. A repeatable batch reserves it while it reads.
     const runnable = given.filter(isOperation);
     const isRepeatable = request === undefined && runnable.every(({ op }) => op === "get");
     const reserving = isRepeatable ? undefined : reserveBatch(exchange, runnable);
     const measuredBytes = reserving === undefined ? 0 : await reserving;
-    const ackedKeys = hasQueues ? acknowledgedKeysOf(given) : undefined;
-    const together = ackedKeys && await runTogether(exchange, ackedKeys, request);
-    if (together !== undefined) {
-      return answerUnlessMismatch(exchange, given as Asked, together, shape);
+
+    // 3. Plan the queue operations, if there are any.
+    const queues = given.some(needsQueuePlan)
+      ? await planQueueWork(exchange, given, request)
+      : undefined;
+    if (queues !== undefined && "results" in queues) {
+      return answerUnlessMismatch(exchange, given as Asked, queues.results, shape);
     }
-    const asked = hasQueues ? await planQueueOperations(exchange, given, request) : given as Asked;
+    const asked = queues?.asked ?? given as Asked;
     const operations = asked.filter(isOperation);
-    const count = operations.filter(({ op }) => op === "get").length;
+
+    // 4. Serve a repeatable batch of gets. A single get needs no snapshot.
+    const getCount = operations.filter(({ op }) => op === "get").length;
     const freshness = exchange.freshness(query);
-    exchange.hasOnlyRead = count > 0 && count === operations.length;
-    // A lone call of the client: one get needs no snapshot.
-    const isLoneGet = operations.length === 1 && operations[0].op === "get" &&
-      request === undefined && freshness === undefined;
-    const found = isLoneGet ? database.getNow(operations[0].key) : undefined;
-    // Base64 and escapes enlarge the value.
-    if (found !== undefined && !exchange.resources.mustHold(2 * (found.value?.bytes.length ?? 0))) {
-      return answerResults(exchange, asked, [{ kind: "read", result: found }], shape);
-    }
-    if (isRepeatable && count > 0) {
+    exchange.hasOnlyRead = getCount > 0 && getCount === operations.length;
+    if (isRepeatable && getCount > 0) {
+      const isSingle = getCount === 1 && freshness === undefined;
+      const found = isSingle ? database.getNow(operations[0].key) : undefined;
+      // Base64 and escapes enlarge the value.
+      const sizeBytes = 2 * (found?.value?.bytes.length ?? 0);
+      if (found !== undefined && !exchange.resources.mustHold(sizeBytes)) {
+        return answerResults(exchange, asked, [{ kind: "read", result: found }], shape);
+      }
       const results = await readGets(
         exchange,
-        count,
+        getCount,
         (budgetBytes) => database.batch(operations, { deadlineMs, freshness, budgetBytes }),
       );
       return answerResults(exchange, asked, results, shape);
     }
-    const run = (part: BatchPart): Promise<readonly BatchOperationResult[]> =>
-      runPart(exchange, part, { freshness, hasQueues });
-    const mayBeRenumbered = request !== undefined &&
-      (given.some(mayBeRefused) || (database.hasLegacyBatches === true && mayShift(given)));
-    const { asked: ran, results } = mayBeRenumbered
-      ? await runNumbered(exchange, {
-        ...{ body, given, asked, request, run },
-        read: (item) => readItem(exchange, item, "operations"),
-        plan: (other, some = given) =>
-          hasQueues ? planQueueOperations(exchange, some, other) : asked,
-      })
-      : { asked, results: await run({ operations, request }) };
-    exchange.hasOnlyRead ||= count > 0 && results.every(hasNoEffect);
-    if (count > 0) {
+
+    // 5. Run any other batch. It runs in parts only if an earlier attempt may have numbered its operations differently.
+    const options = { freshness, queues };
+    const { asked: ran, results } = request !== undefined && mayBeRenumbered(exchange, given)
+      ? await runInParts(exchange, { body, given, asked, request }, options)
+      : { asked, results: await runPart(exchange, { operations, request }, options) };
+
+    // 6. Account for what was read, and respond.
+    if (getCount > 0) {
+      exchange.hasOnlyRead ||= results.every(hasNoEffect);
       await reserveExcess(exchange, { measuredBytes, foundBytes: sizeOfReads(results) });
     }
-    const earlier = ackedKeys && await orEarlierResults(exchange, ackedKeys, { request, results });
-    return answerUnlessMismatch(exchange, ran, earlier ?? results, shape);
+    return answerUnlessMismatch(exchange, ran, results, shape);
   },
 })];
 
+interface RunOptions {
+  readonly freshness: Freshness | undefined;
+  readonly queues: QueuePlan | undefined;
+}
+
+/** Calls the database, and settles the results of queue operations. */
 async function runPart(
   exchange: Exchange,
-  { operations, request, positions }: BatchPart,
-  { freshness, hasQueues }: { readonly freshness?: Freshness; readonly hasQueues: boolean },
+  part: BatchPart,
+  { freshness, queues }: RunOptions,
 ): Promise<readonly BatchOperationResult[]> {
   const { deadlineMs, caller, context: { database } } = exchange;
-  const edits = refusingJobEdits(exchange, operations);
-  const editRefusalOf = edits && await edits;
-  const finding = rolesOfBatch(exchange, operations);
-  const decided = finding && await finding;
-  const refusalOf = refusingUnread(decided, editRefusalOf ?? exchange.quotas.refusalOf);
+  const { operations, request, positions } = part;
   const results = await database.batch(operations, {
     deadlineMs,
     writer: caller.id,
-    roles: decided?.roles,
+    roles: queues?.roles,
     isVerbatim: prefersVerbatim(exchange) && await mayWriteVerbatim(exchange, operations),
     request,
     positions,
     freshness,
-    refusalOf: hasQueues ? refusingUnplanned(operations, refusalOf) : refusalOf,
+    refusalOf: queues === undefined ? exchange.quotas.refusalOf : queues.refusalFor(operations),
   });
-  return hasQueues
-    ? settleQueueResults(exchange, operations, { results, request, positions })
-    : results;
+  return queues === undefined ? results : await queues.settle(part, results);
+}
+
+function mayBeRenumbered({ context: { database } }: Exchange, given: readonly Given[]): boolean {
+  return given.some(mayBeRefused) || (database.hasLegacyBatches === true && mayShift(given));
+}
+
+/** Runs one part for each numbering that earlier attempts have used (`legacy_numbering.ts`). */
+function runInParts(
+  exchange: Exchange,
+  batch: Pick<KeyedBatch, "body" | "given" | "asked" | "request">,
+  options: RunOptions,
+): ReturnType<typeof runNumbered> {
+  return runNumbered(exchange, {
+    ...batch,
+    read: (item) => readItem(exchange, item, "operations"),
+    plan: (other, some = batch.given) => options.queues?.replan(other, some) ?? batch.asked,
+    run: (part) => runPart(exchange, part, options),
+  });
 }
 
 /** Returns the operations in order, and an error in the place of each that cannot be read or may not run. */

@@ -38,6 +38,7 @@ import {
 } from "../../queues/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
+import type { BatchPart, Given } from "../keys/batch_items.ts";
 import {
   type Enqueue,
   enqueuedFields,
@@ -48,7 +49,6 @@ import {
 } from "./queue_enqueue.ts";
 import { storeOf } from "./queue_store.ts";
 
-type Given = BatchOperation | Enqueue | RequestError;
 type Refusing = ((command: Command) => Error | undefined) | undefined;
 
 /** What is known about an operation that was planned here. An acknowledgement has no field. */
@@ -161,13 +161,8 @@ export function refusingUnread(found: FoundRoles | undefined, refusalOf: Refusin
 /** Returns the results, in which a duplicate job and an item that is gone are no failures. */
 export function settleQueueResults(
   exchange: Exchange,
-  operations: readonly BatchOperation[],
-  { results, request, positions }: {
-    readonly results: readonly BatchOperationResult[];
-    readonly request?: RequestIdentity;
-    /** As in `BatchOptions`. */
-    readonly positions?: readonly number[];
-  },
+  { operations, request, positions }: BatchPart,
+  results: readonly BatchOperationResult[],
 ): Promise<readonly BatchOperationResult[]> | readonly BatchOperationResult[] {
   const isFailed = (one: BatchOperationResult): one is typeof one & { result: CommandResult } =>
     one.kind === "write" && one.result.outcome === "check_failed";

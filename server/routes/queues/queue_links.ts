@@ -109,7 +109,8 @@ export function refusingJobEdits(
   );
 }
 
-function isItemEdit(write: Write): write is Required<Write> {
+/** Tells whether a write changes the current value of a key that is named like an item. */
+export function isItemEdit(write: Write): write is Required<Write> {
   const { key } = write;
   return key !== undefined && traitsOf(write)?.reads === "value" &&
     parseItemName(key.slice(key.lastIndexOf("/") + 1)) !== undefined;
