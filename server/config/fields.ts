@@ -510,7 +510,7 @@ const linkFields = [
     scope: "stored",
     safest: "largest",
     kind: "duration",
-    description: "how long changes and deletions are retained for an unreachable linked cluster",
+    description: "how long changes are retained for an unreachable linked cluster",
     default: linkLimitsDefault.awayMs,
     bounds: [1_000, 3_650 * dayMs],
   },

@@ -32,8 +32,6 @@ export interface SweepConfig {
   readonly database: Pick<Database, "run">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Time after which a delete goes though somebody has not met it. */
-  readonly awayMs: number;
   /** Returns the writes of a key that all clusters are known to have met. Too few do no harm. */
   met(key: string): Seen;
   /** Writes an event for operators, if the meta group takes it. */
@@ -46,6 +44,8 @@ const commitMsMax = 10_000;
 /** The first read may have to pass millions of tombstones. */
 const readMsMax = 300_000;
 const batchKeyCountMax = 256;
+/** A delete stays until every linked cluster has met it. Without it, an older update of theirs would win unlisted. */
+const awayMicros = 2 ** 51;
 
 /** See the module. */
 export class Sweep {
@@ -77,7 +77,7 @@ export class Sweep {
 
   /** Tidies one batch. @returns True if more is due. @throws {ShardError} */
   async step(): Promise<boolean> {
-    const { reads, database, clock, awayMs, met } = this.#config;
+    const { reads, database, clock, met } = this.#config;
     const within = (spanMs: number) => ({ deadlineMs: clock.monotonicMs() + spanMs });
     const at = await reads.closed(within(commitMsMax));
     const links = await reads.settings(at, within(commitMsMax));
@@ -87,7 +87,6 @@ export class Sweep {
     const question = { start: this.#start, now, at, links, keyCountMax: this.#keyCountMax };
     const { rows, next } = await reads.due(question, within(readMsMax));
     if (rows.length > 0) {
-      const awayMicros = Math.round(awayMs * 1_000);
       const changes = rows.map(([entry]) => linkedKeyOf(entry))
         .map((key) => [key, { met: met(key), awayMicros }] as const);
       const command = {

@@ -119,7 +119,7 @@ export class LinkedData {
     const { node: { database }, clock } = this.#host;
     const met = new Map([[own, 2 ** 52], [peer, 2 ** 52]]);
     return new Sweep({
-      ...{ reads: this.reads, database, clock, logger: silentLogger, awayMs: 24 * hourMs },
+      ...{ reads: this.reads, database, clock, logger: silentLogger },
       ...{ met: () => met, tell() {}, ...given },
     });
   }

@@ -7,20 +7,25 @@ import { TestNode } from "../../support/sharding/test_node.ts";
 import { drain, hourMs, keysOf, LinkedData, links, offerOf, own } from "./linked_data.ts";
 
 for (const shardCount of [1, 3]) {
-  Deno.test(`Sweep lets a delete go once all have met it, or nobody is waited for, in ${shardCount} shards`, async () => {
+  Deno.test(`Sweep lets a delete go only once all have met it, in ${shardCount} shards`, async () => {
     await using node = await TestNode.open({}, { shardCount });
     const data = await LinkedData.open(node);
     const keys = [...keysOf("a/", 300), "b/waited"];
     await data.set(keys);
     const met = new Map([[own, await data.delete(keys)]]);
-    const sweep = data.sweep({ met: (key) => key < "b" ? met : new Map(), awayMs: 1.5 * hourMs });
+    let isAway = true;
+    const sweep = data.sweep({ met: (key) => key > "b" && isAway ? new Map() : met });
     await drain(sweep);
     equal(Object.keys(await data.writeCounts()).length, 301);
     // No shard closes a version meanwhile.
     node.clock.pass(hourMs * 1_000);
     await drain(sweep);
     deepEqual(await data.writeCounts(), { "b/waited": 1 });
-    await node.passAnHour();
+    node.clock.pass(1_000 * hourMs * 1_000);
+    await drain(sweep);
+    deepEqual(await data.writeCounts(), { "b/waited": 1 });
+    isAway = false;
+    node.clock.pass(2_000 * hourMs * 1_000);
     await drain(sweep);
     deepEqual(await data.writeCounts(), {});
   });

@@ -187,14 +187,11 @@ export const upsets: Record<Upset, Fault> = {
     await settle(stage);
   },
   "long absence": async (stage) => {
-    const { plan, history, way, random, sites } = stage;
+    const { plan, way, random, sites } = stage;
     const site = drawOne(random, sites);
     way.absent = site.name;
     await pause(stage, 2_500);
-    if (plan.awayMs < wide.awayMs) {
-      history.hasForgotten = true;
-      stage.calm = undefined;
-    }
+    if (plan.awayMs < wide.awayMs) stage.calm = undefined;
     stage.isBusy = false;
     await pause(stage, absenceMs);
     stage.isBusy = true;
