@@ -10,7 +10,10 @@
  *
  * @module
  */
+import { hasMovedExpiry } from "../../sharding/shard/conflicts/lifetime.ts";
+import type { Write } from "../../sharding/shard/conflicts/write.ts";
 import type { Row } from "./directory.ts";
+import { mergesExpiries } from "./merge_rules.ts";
 import type { Ask, Head, PageKey } from "./message.ts";
 import type { States } from "./states.ts";
 
@@ -20,21 +23,40 @@ export const messageVersion = 2;
 /** The version of a message that has none. */
 const versionBefore = 1;
 
-/** A mark of a write, which the receiver must be able to store. */
-export type Capability = "isDerived" | "isExact";
+/** A property of a key's writes, which the receiver must be able to store and show. */
+export type Capability = "isDerived" | "isExact" | "hasMovedExpiry";
 
-const descriptions: Readonly<Record<Capability, string>> = {
-  isDerived: "updates such as patches and appends",
-  isExact: "exact numbers",
+interface Requirement {
+  readonly description: string;
+  /** The first release that has it. */
+  readonly release: string;
+  isNeededBy(writes: readonly Write[]): boolean;
+}
+
+const requirements: Readonly<Record<Capability, Requirement>> = {
+  isDerived: {
+    description: "updates such as patches and appends",
+    release: "0.6.0",
+    isNeededBy: (writes) => writes.some(({ isDerived }) => isDerived),
+  },
+  isExact: {
+    description: "exact numbers",
+    release: "0.6.0",
+    isNeededBy: (writes) => writes.some(({ isExact }) => isExact),
+  },
+  hasMovedExpiry: { description: "merged TTLs", release: "0.7.0", isNeededBy: hasMovedExpiry },
 };
 
 /** Returns the capabilities that the sender of an ask lacks. */
 export function lackedBy(
-  { version = versionBefore, from, exact }: Head,
+  head: Head,
   { acceptsDerived }: Ask,
 ): readonly Capability[] {
-  if (version > versionBefore) return [];
+  const { version = versionBefore, from, exact } = head;
+  const lacked = mergesExpiries(head) ? [] : ["hasMovedExpiry"] as const;
+  if (version > versionBefore) return lacked;
   return [
+    ...lacked,
     ...acceptsDerived ? [] : ["isDerived"] as const,
     ...exact?.includes(from.identity) ? [] : ["isExact"] as const,
   ];
@@ -45,13 +67,14 @@ export function neededBy(
   keys: readonly PageKey[],
   capabilities: readonly Capability[],
 ): Capability | undefined {
-  return capabilities.find((mark) => keys.some(({ fresh }) => fresh.some((write) => write[mark])));
+  return capabilities.find((one) => keys.some(({ fresh }) => requirements[one].isNeededBy(fresh)));
 }
 
 /** Explains a halt, with its remedy. In ASCII, because it is also sent to the peer. */
 export function haltDetail(name: string, capability: Capability): string {
-  return `Sending to ${name} is suspended until it can store ${descriptions[capability]}. ` +
-    `Upgrade all nodes of ${name} to release 0.6.0 or later, start them, and finalize the upgrade`;
+  const { description, release } = requirements[capability];
+  return `Sending to ${name} is suspended until it can store ${description}. ` +
+    `Upgrade all nodes of ${name} to release ${release} or later, start them, and finalize the upgrade`;
 }
 
 /** Returns `Head.exact`. A peer of release 0.6.0 makes exact writes only once it lists all linked clusters. */

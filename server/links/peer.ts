@@ -32,6 +32,7 @@ import {
   type Message,
   withoutToken,
 } from "./message.ts";
+import { settleMergeRules } from "./merge_rules.ts";
 import { rootsAcceptingTags, rootsAmong, settleTags, type TagsConfig } from "./session_tags.ts";
 import type { Setbacks } from "./setbacks.ts";
 import { jsonOf, versionEnd } from "./shape.ts";
@@ -148,6 +149,7 @@ export class Peer {
         const next = this.#learnt(head);
         if (Object.keys(next).length > 0) await states.commit(next);
         await settleTags(states, this.#config);
+        await settleMergeRules(states, this.#config);
       });
     }
     await setbacks.test(this.link, head);

@@ -28,6 +28,7 @@ import {
   type StoredRecord,
 } from "../../sharding/shard/conflicts/record.ts";
 import { type Links, type LinkSettings, linksOf } from "../../sharding/shard/conflicts/settings.ts";
+import { hasMovedExpiry } from "../../sharding/shard/conflicts/lifetime.ts";
 import { viewOf } from "../../sharding/shard/conflicts/view.ts";
 import {
   covers,
@@ -204,7 +205,7 @@ export const waitingRead: TreeRead<
 export const recordsRead: TreeRead<KeysAt & Knowing & PageBounds, Part<PackedKey>> = {
   name: "link_records",
   async read(question, tree) {
-    const pack = packing(knowing(question));
+    const pack = packing(question);
     const rows: PackedKey[] = [];
     let sizeBytes = 0;
     const next = await walkRecords(question, tree, (key, record) => {
@@ -320,10 +321,13 @@ function knowing({ known }: Knowing): IsKnown {
 }
 
 /** Returns a function that packs keys. They share their memory: a buffer for each costs more than to read it. */
-function packing(isKnown: IsKnown): (key: string, record: StoredRecord) => PackedKey {
+function packing(question: Knowing): (key: string, record: StoredRecord) => PackedKey {
+  const isKnown = knowing(question);
   const out = new ByteWriter(4_096);
   return (key, { writes, toldAt }) => {
-    const known = writes.filter((write) => isKnown(key, write));
+    // The sender has to see all of these writes, to withhold them from a peer that would show them differently.
+    const isWhole = question.known !== undefined && hasMovedExpiry(writes);
+    const known = isWhole ? [] : writes.filter((write) => isKnown(key, write));
     const start = out.length;
     out.varint(toldAt);
     out.list(known, encodeName);
@@ -398,13 +402,13 @@ function offering(
 ): (change: Changed) => PackedKey | undefined {
   const { links, after, at: version } = question;
   const isKnown = knowing(question);
-  const pack = packing(isKnown);
+  const pack = packing(question);
   const doubted = new Map(question.doubted);
   return ({ key, isOnlyRecord }) => {
     const record = readRecord(key, { store, links, version });
     const { writes, toldAt, isStored } = record;
     if (isOnlyRecord && !isStored) return undefined;
-    const isOld = writes.length > 0 && toldAt <= after &&
+    const isOld = writes.length > 0 && toldAt <= after && !hasMovedExpiry(writes) &&
       writes.every((one) => isKnown(key, one) && !covers(doubted, one));
     return isOld ? undefined : pack(key, record);
   };
@@ -453,7 +457,8 @@ async function walkRecords(
       // The values of hidden writes are separate entries.
       const record = await tree.task.lookup(() => recordOf(key, { shown, bytes }, reading));
       const isLeftOut = record.writes.length === 0 ||
-        (withoutDead && shown === undefined && viewOf(record.writes, version).lost.length === 0);
+        (withoutDead && shown === undefined &&
+          viewOf(record.writes, version, links).lost.length === 0);
       if (!isLeftOut && !visit(key, record)) return key;
       if (shown !== undefined) values.next();
       if (bytes !== undefined) records.next();

@@ -9,6 +9,7 @@ import { eventOf } from "../backup/archive_event.ts";
 import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
+import type { MergeRules } from "../../sharding/shard/conflicts/settings.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import type { ElectionSetting } from "../../consensus/definitions.ts";
 import { Dialer, type DialerConfig } from "./dialer.ts";
@@ -16,6 +17,7 @@ import { metByAll, middleClock } from "./directory.ts";
 import type { HoldLimits, LinkHolds } from "./holds.ts";
 import { type Knowledge, seenOf } from "./knowledge.ts";
 import { type LinkCaller, LinkError } from "./link_admin.ts";
+import { mergeRulesOf, settleMergeRules } from "./merge_rules.ts";
 import { Peer } from "./peer.ts";
 import { settleTags, type TagsConfig } from "./session_tags.ts";
 import { Setbacks } from "./setbacks.ts";
@@ -162,6 +164,7 @@ export class Work {
       const { rows, directory } = states;
       if (rows !== directory.rows) await states.commit({ directory: { ...directory, rows } });
       await settleTags(states, this.config);
+      await settleMergeRules(states, this.config);
       const { correctionMicros: before, prefixes, isExact } = states.settings;
       // 35 years: whatever a peer says, a rank stays a safe integer.
       const middle = Math.max(-(2 ** 50), Math.min(middleClock(rows) ?? before, 2 ** 50));
@@ -184,11 +187,12 @@ export class Work {
   /** Returns the settings that depend on the links. */
   scopeOf(
     links: readonly Definition[],
-  ): { prefixes: string[]; formerPrefixes: string[]; isExact: true } {
+  ): { prefixes: string[]; formerPrefixes: string[]; isExact: true } & MergeRules {
     const prefixes = [...new Set(links.flatMap((link) => link.prefixes))].sort();
     const { prefixes: before = [], formerPrefixes = [] } = this.states.links ?? {};
     const former = [...before, ...formerPrefixes].filter((one) => !prefixes.includes(one));
-    return { prefixes, formerPrefixes: former.sort(), isExact: true };
+    const mergeRules = mergeRulesOf(this.states, links, this.config);
+    return { prefixes, formerPrefixes: former.sort(), isExact: true, mergeRules };
   }
 
   async #run(): Promise<void> {

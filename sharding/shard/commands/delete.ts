@@ -12,6 +12,7 @@ import { MalformedBytesError, type Steps } from "../../../storage/env/mod.ts";
 import { userSpace } from "../../../storage/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import type { Commit } from "./commit.ts";
+import { intentsOfKey } from "./derived_writes.ts";
 import { liveKeysOf, noKeys } from "./footprint.ts";
 import { overloadOf } from "./load.ts";
 import {
@@ -72,7 +73,9 @@ export const deletion: ClientCommandKind<Delete> = {
     }
     if (current === undefined) return commit.committed();
     if (commit.links !== undefined) {
-      return commit.end({ result: commit.committed(1), writes: new Map([[key, undefined]]) });
+      const writes = new Map([[key, undefined]]);
+      const intents = intentsOfKey(key, condition !== undefined, commit);
+      return commit.end({ result: commit.committed(1), writes, intents });
     }
     commit.begin(1);
     commit.remove(key);

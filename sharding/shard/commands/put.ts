@@ -12,6 +12,7 @@
 import { type Steps } from "../../../storage/env/mod.ts";
 import type { AppliedResult, CommandResult } from "../model/command_result.ts";
 import type { Commit } from "./commit.ts";
+import { intentsOfKey } from "./derived_writes.ts";
 import { noKeys } from "./footprint.ts";
 import { decodeUserKey } from "../model/key_codec.ts";
 import {
@@ -70,14 +71,15 @@ export const put: ClientCommandKind<Put, Put<Uint8Array>> & Evaluating<Put<Uint8
   footprint: ({ key, condition, value, rules }) => ({
     reads: condition === undefined && rules?.isCounted !== true ? noKeys : [key],
     writes: [key],
-    isPlain: neverExpires(value),
+    isPlain: condition === undefined && neverExpires(value),
   }),
 
   evaluate(command, commit) {
     const refusal = refusalOfPut(command, commit);
     if (refusal !== undefined) return { result: refusal, writes: new Map() };
     const envelope = storedEnvelope(command, commit);
-    return { result: commit.committed(), writes: new Map([[command.key, envelope]]) };
+    const intents = intentsOfKey(command.key, command.condition !== undefined, commit);
+    return { result: commit.committed(), writes: new Map([[command.key, envelope]]), intents };
   },
 
   apply(command, commit) {

@@ -14,8 +14,7 @@ import { ByteWriter, type Steps } from "../../../storage/env/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { decodeUserKey, treeKeyOf } from "../model/key_codec.ts";
 import { refusalOfKeys, treeWrites, without, writesOver } from "../conflicts/change.ts";
-import { lostEnvelope } from "../conflicts/conflicts.ts";
-import { takenEnvelope } from "../conflicts/merge.ts";
+import { takenValue } from "../conflicts/conflicts.ts";
 import { readRecord } from "../conflicts/record.ts";
 import { byRank, viewOf } from "../conflicts/view.ts";
 import { nameText } from "../conflicts/write.ts";
@@ -65,7 +64,7 @@ export const resolve: ClientCommandKind<Resolve> = {
     if (links === undefined) return { outcome: "no_value", key };
     const context = { store, links, version, writer };
     const before = readRecord(key, context);
-    const view = viewOf(before.writes, version);
+    const view = viewOf(before.writes, version, links);
     const lost = view.lost.find((write) => nameText(write) === name);
     if (lost === undefined) return { outcome: "no_value", key };
     const unmet = unmetCondition(command, commit);
@@ -73,7 +72,7 @@ export const resolve: ClientCommandKind<Resolve> = {
     // An amount that is still running has to stay, and be noted: its next addition would bring all of it back.
     const isRunning = lost.isAmount &&
       !before.writes.some((one) => one.birth === lost.birth && byRank(one, lost) < 0);
-    const fewer = isRunning ? before.writes : without(before.writes, [lost], version);
+    const fewer = isRunning ? before.writes : without(before.writes, [lost], context);
     if (take === "shown" && !fewer.includes(lost)) {
       const outcome = { writes: fewer, isTold: true };
       yield* commit.writeTree(treeWrites(key, { before, outcome }, context));
@@ -82,9 +81,7 @@ export const resolve: ClientCommandKind<Resolve> = {
     }
     const refusal = refusalOfKeys([key], context);
     if (refusal?.outcome === "refused" && refusal.reason === "not_home") return refusal;
-    const isValue = lost.kind !== "none" && !lost.isAmount;
-    const wanted = () => isValue ? takenEnvelope(view, lost) : lostEnvelope(lost, view);
-    const taken = take === "lost" ? wanted() : view.envelope;
+    const taken = take === "lost" ? takenValue(lost, view) : view.envelope;
     // Only after its link was removed. This command takes no claims.
     const isUnique = catalog.indexes.some(({ isUnique, prefix }) =>
       isUnique && treeKeyOf(key).startsWith(prefix)

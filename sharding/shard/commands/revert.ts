@@ -11,6 +11,7 @@
 import { ByteWriter } from "../../../storage/env/mod.ts";
 import { horizonOf, StorageError } from "../../../storage/mod.ts";
 import type { Commit } from "./commit.ts";
+import { intentsOfKey } from "./derived_writes.ts";
 import { noKeys } from "./footprint.ts";
 import { decodeUserKey, encodeVersion, treeKeyOf } from "../model/key_codec.ts";
 import {
@@ -127,14 +128,15 @@ export const revert: ClientCommandKind<Revert> & Evaluating<Revert> = {
       counters: previous && countersAfter(previous),
     });
     out.bytes(found.subarray(valueBodyStart(found, 0, found.length)));
-    return { result: commit.committed(), writes: writes.set(key, out.view()) };
+    const intents = intentsOfKey(key, true, commit);
+    return { result: commit.committed(), writes: writes.set(key, out.view()), intents };
   },
 
   *apply(command, commit) {
-    const { result, writes } = revert.evaluate(command, commit);
-    const unmet = commit.hasUniqueIndex && (yield* takeClaims(writes, commit));
+    const effects = revert.evaluate(command, commit);
+    const unmet = commit.hasUniqueIndex && (yield* takeClaims(effects.writes, commit));
     if (unmet) return unmet;
-    return yield* commit.end({ result, writes });
+    return yield* commit.end(effects);
   },
 };
 

@@ -54,7 +54,10 @@ import {
 export interface Tidy {
   /** The writes that all clusters are known to have met. */
   readonly met: Seen;
-  /** A delete that is so old goes though somebody has not met it, unless it has ended amounts of others. */
+  /**
+   * A delete that is so old goes though somebody has not met it, unless it has ended amounts of others. Only log
+   * entries of release 0.6.0 and earlier have a time that is ever reached.
+   */
   readonly awayMicros: number;
 }
 
@@ -152,6 +155,7 @@ export function writesOver(
     correctionMicros,
     isMerging: policyOf(links, write.key)?.kind === "merge",
     isExact: links.isExact,
+    mergeRules: links.mergeRules,
   };
   const outcome = written(before.writes, local);
   return treeWrites(write.key, { before, outcome, isLocal: true }, context);
@@ -176,7 +180,7 @@ function tidied(
 ): readonly TreeWrite[] {
   const { links, version } = context;
   if (before.dueAt === 0 || before.dueAt > version) return [];
-  const view = viewOf(before.writes, version);
+  const view = viewOf(before.writes, version, links);
   // The key may still show additions that have ended with a loser that has expired.
   if (isDead(view) && before.shown === undefined) {
     const isMet = before.writes.every((write) => covers(met, write));
@@ -192,7 +196,7 @@ function tidied(
     (!write.isAmount || isOutdone(write, before.writes)) &&
     (before.lostSince.get(write) ?? version) + keepMicros <= version
   );
-  const outcome = { writes: without(before.writes, aged, version), isTold: false };
+  const outcome = { writes: without(before.writes, aged, context), isTold: false };
   outcome.isTold = outcome.writes.length < before.writes.length;
   return treeWrites(key, { before, outcome, tidyAwayMicros: awayMicros }, context);
 }
@@ -201,13 +205,13 @@ function tidied(
 export function without(
   writes: readonly Write[],
   lost: readonly Write[],
-  now: number,
+  { version, links }: Pick<RecordReading, "version" | "links">,
 ): readonly Write[] {
-  const { envelope, lost: { length } } = viewOf(writes, now);
+  const { envelope, lost: { length } } = viewOf(writes, version, links);
   let left = writes;
   for (const write of lost.toSorted(byRank).reverse()) {
     const fewer = left.filter((one) => one !== write);
-    const view = viewOf(fewer, now);
+    const view = viewOf(fewer, version, links);
     const isAlone = view.lost.length === length - (writes.length - fewer.length);
     if (isAlone && isSameEnvelope(view.envelope, envelope)) left = fewer;
   }
@@ -230,7 +234,7 @@ export function treeWrites(
   const { links, version } = context;
   const { writes, isTold = false } = outcome;
   const isTidied = tidyAwayMicros !== undefined;
-  const view = viewOf(writes, version);
+  const view = viewOf(writes, version, links);
   const { envelope } = view;
   const lostSince = view.lost.length === 0
     ? noneLost
@@ -244,6 +248,7 @@ export function treeWrites(
     dues.push(version + Math.max(deadMicros, waitMicros));
   }
   for (const write of writes) if (!isOver(write, version)) dues.push(expiryOfWrite(write));
+  if (view.expiry !== undefined && view.expiry.at > version) dues.push(view.expiry.at);
   for (const since of lostSince.values()) {
     const end = since + keepOf(key, context);
     dues.push(Math.min(version + lostMicros, end > version ? end : Infinity));
@@ -254,7 +259,8 @@ export function treeWrites(
   const dueAt = wanted === Infinity ? 0 : isKept ? before.dueAt : wanted;
   const toldAt = isTold ? version : before.toldAt;
   const isPlain = isLocal && dueAt === 0 && writes.length === 1 && writes[0].kind === "value" &&
-    writes[0].rank === version && writes[0].past === undefined && !writes[0].isDerived;
+    writes[0].rank === version && writes[0].past === undefined && !writes[0].isDerived &&
+    writes[0].root === undefined;
   const record = isPlain
     ? undefined
     : { writes, toldAt, dueAt, deadSince, droppedCount, lostSince };

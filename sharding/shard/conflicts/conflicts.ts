@@ -13,13 +13,15 @@ import {
   decodeValue,
   type StoredValue,
   valueWriter,
+  withExpiry,
   type WriterNames,
   writerNames,
 } from "../model/value.ts";
 import { countEnvelope } from "./count.ts";
+import { takenEnvelope } from "./merge.ts";
 import { prefetchRecord, readRecord, type RecordReading } from "./record.ts";
 import type { LinkSettings } from "./settings.ts";
-import { byRank, restOf, type View, viewOf } from "./view.ts";
+import { byRank, expiryOfWrite, restOf, type View, viewOf } from "./view.ts";
 import { nameText, type Write } from "./write.ts";
 
 /** Names a conflict in all clusters. */
@@ -116,15 +118,33 @@ export function joinedPages(
 }
 
 /** Returns the value of a lost write; undefined if it is a delete. */
-export function lostEnvelope(write: Write, { ending }: View): Uint8Array | undefined {
+export function lostEnvelope(write: Write, view: View): Uint8Array | undefined {
+  const { envelope, ending, expiry } = view;
+  if (envelope !== undefined && view.outlived?.includes(write)) {
+    return withExpiry(envelope, expiryOfWrite(write));
+  }
+  if (expiry?.moved.includes(write) && !expiry.beaten.includes(write)) {
+    return withExpiry(write.envelope, expiry.at);
+  }
   if (!write.isAmount) return write.kind === "none" ? undefined : write.envelope;
   const { contentType, expiresAt } = decodeValue(write.envelope, 0);
   return countEnvelope(restOf(write, ending), { contentType, expiry: expiresAt });
 }
 
+/** Returns the value that a key gets if a lost write is taken; undefined if it is deleted. */
+export function takenValue(write: Write, view: View): Uint8Array | undefined {
+  const own = lostEnvelope(write, view);
+  if (own === undefined || write.isAmount || view.outlived?.includes(write)) return own;
+  const taken = takenEnvelope(view, write);
+  if (taken === write.envelope) return own;
+  const { expiry } = view;
+  if (expiry === undefined) return taken;
+  return withExpiry(taken, expiry.beaten.includes(write) ? expiryOfWrite(write) : expiry.at);
+}
+
 function conflictsOf(key: string, reading: RecordReading): Conflict[] {
   const record = readRecord(key, reading);
-  const view = viewOf(record.writes, reading.version);
+  const view = viewOf(record.writes, reading.version, reading.links);
   if (view.lost.length === 0) return [];
   const sideOf = (
     write: Write,

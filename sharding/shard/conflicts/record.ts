@@ -30,6 +30,7 @@ import { linkSpaces } from "../../../storage/mod.ts";
 import { treeKeyOf, versionCharacters } from "../model/key_codec.ts";
 import type { ReadStore, StoreValue } from "../model/replica_store.ts";
 import { valueWriter } from "../model/value.ts";
+import { outlivesExpiry } from "./lifetime.ts";
 import { deleteBy } from "./rule.ts";
 import { identityAt, type LinkSettings } from "./settings.ts";
 import { expiryOfWrite, type View } from "./view.ts";
@@ -278,7 +279,8 @@ function encodeRecord(
     const { envelope } = write;
     const isSmall = envelope.length <= insideSizeBytesMax;
     // It is read as a delete once the key has expired, and an amount cannot be one.
-    const isShown = envelope === shown && !write.isAmount;
+    const isShown = envelope === shown && !write.isAmount &&
+      !(links.mergeRules !== undefined && outlivesExpiry(write));
     const place = isShown ? Place.key : isSmall ? Place.inside : Place.entry;
     const stored = {
       ...write,

@@ -11,10 +11,12 @@ import { ByteWriter } from "../../../storage/env/mod.ts";
 import { encodeHead, expiresAtOf, valueContentType } from "../model/value.ts";
 import { accumulate, type Count, countEnvelope, countOf, isSameType } from "./count.ts";
 import { isExtendedJson } from "./document.ts";
+import { changeOf, type ExpiryChange, lifetimeOf, lifetimeText, originOf } from "./lifetime.ts";
 import { fieldsOf } from "./merge.ts";
+import type { MergeRules } from "./settings.ts";
 import {
   byRank,
-  hasValue,
+  expiryOfWrite,
   isOutdone,
   isOver,
   isSameValue,
@@ -29,14 +31,14 @@ export const lostCountMax = 16;
 
 /** The way in which the mutations of a commit have come to a value. */
 export interface Intent {
-  /** `sum` if they have only added, or changed the expiry; `derived` for any other update of the previous value. */
+  /** `sum` if they have only added, or changed the expiry; `derived` for any other write that depends on the key. */
   readonly kind: "sum" | "max" | "min" | "derived";
   /** The total of the additions; undefined if there was none. */
   readonly delta: Count | undefined;
 }
 
 /** A write by a client of this cluster. */
-export interface LocalWrite {
+export interface LocalWrite extends MergeRules {
   /** The value that it leaves; undefined for a delete. */
   readonly envelope: Uint8Array | undefined;
   readonly intent?: Intent;
@@ -97,7 +99,7 @@ export function joined(
 /** Returns the writes of a key after a local one. */
 export function written(before: readonly Write[], local: LocalWrite): Outcome {
   const { envelope, intent, version, decided = [] } = local;
-  const view = viewOf(before, version);
+  const view = viewOf(before, version, local);
   const surplus = view.lost.filter((one) => !one.isAmount && !decided.includes(one))
     .sort(byRank).slice(lostCountMax);
   const droppedCount = surplus.length;
@@ -116,18 +118,20 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
     // A delete or an expired value stays beneath: without it an older loser would stand there.
     writes = [...writes.filter((one) => one !== own), amount];
     // Its client must read what it was answered. The expiry may be another, or the last digit of a fraction.
-    const sum = intent.kind === "sum" ? viewOf(writes, version).envelope : undefined;
+    const sum = intent.kind === "sum" ? viewOf(writes, version, local).envelope : undefined;
     if (sum !== undefined && isSameValue(sum, envelope)) return { writes, droppedCount };
   }
-  const top = nextTop(writes, local, view);
+  const next = nextTop(writes, local, view);
   const left = writes.filter((one) =>
-    one.isAmount || !view.shown.includes(one) || nameText(one) === top.root
+    one.isAmount || !view.shown.includes(one) || nameText(one) === next.root
   );
-  // Without a past, a `max` that had lost would merge with the next one.
-  const hasPast = local.isMerging || left.some(({ kind }) => kind === "max" || kind === "min");
-  if (!hasPast) return { writes: [...left, top], droppedCount };
   const lost = left.filter(({ isAmount }) => !isAmount);
-  const base = { merge: view.merge, top: hasValue(view.top, version) ? view.top : undefined, lost };
+  const top = local.mergeRules === undefined ? next : withLifetime(next, { local, view, lost });
+  // Without a past, a `max` that had lost would merge with the next one, and so would an expiry.
+  const hasPast = local.isMerging || top !== next ||
+    left.some(({ kind }) => kind === "max" || kind === "min");
+  if (!hasPast) return { writes: [...left, top], droppedCount };
+  const base = { merge: view.merge, top: view.base, lost };
   const fields = local.isMerging && top.kind === "value"
     ? fieldsOf(top, { ...base, isExact: local.isExact })
     : undefined;
@@ -145,6 +149,51 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
   return { writes: [...left, merging], droppedCount };
 }
 
+/**
+ * Returns a new top with its lifetime, or as it is if it needs none. A `touch` gets the rank of the value that it has
+ * seen, so it loses to every write that has replaced that value.
+ *
+ * @param lost The lost writes that stay.
+ */
+function withLifetime(
+  write: Write,
+  { local, view, lost }: {
+    readonly local: LocalWrite;
+    readonly view: View;
+    readonly lost: readonly Write[];
+  },
+): Write {
+  if (write.kind === "none" || write.kind === "sum") return write;
+  const { identity, version, intent, isMerging = false } = local;
+  const { base, envelope } = view;
+  const [before, at] = [envelope && expiryOfWrite({ envelope }), expiryOfWrite(write)];
+  const isPlain = intent === undefined && !isMerging && Math.min(at, before ?? at) === Infinity;
+  if (isPlain) return write;
+  const isTouch = base !== undefined && intent?.kind === "sum" && intent.delta === undefined;
+  const seen = base && (view.expiry?.change ?? changeOf(base));
+  const isKept = seen !== undefined && at === before;
+  const change: ExpiryChange = isKept ? seen : {
+    identity,
+    version,
+    rank: Math.max(version + local.correctionMicros, (seen?.rank ?? 0) + 1),
+    kind: before !== undefined && at < before ? "shortened" : isTouch ? "extended" : "set",
+  };
+  const isMixed = view.shown.some((one) =>
+    one !== base && !one.isAmount && lifetimeOf(one)?.origin === undefined
+  );
+  const root = lifetimeText({
+    change,
+    isShared: local.mergeRules === "shared",
+    isFlexible: isKept || isTouch || isMerging,
+    isContested: lost.length > 0,
+    isUpdate: isTouch ? lifetimeOf(base)?.isUpdate === true : intent?.kind === "derived",
+    origin: !isTouch ? undefined : isMixed ? write : originOf(base),
+  });
+  if (!isTouch) return { ...write, root };
+  const isTied = lost.some(({ rank }) => rank === base.rank);
+  return { ...write, root, rank: base.rank + (isTied ? 1 : 0) };
+}
+
 /** Returns all that the writes of a key have met, and themselves. Deletes and other values pass it on too. */
 function pastOf(writes: readonly Write[], ownIdentity: number): Seen | undefined {
   const met = writes.filter(({ isAmount }) => !isAmount)
@@ -157,14 +206,14 @@ function pastOf(writes: readonly Write[], ownIdentity: number): Seen | undefined
 function nextAmount(
   own: Write | undefined,
   local: LocalWrite & { readonly envelope: Uint8Array; readonly delta: Count },
-  { top, ending }: View,
+  { base, ending }: View,
 ): Write {
   const { identity, version, envelope, writer } = local;
   const name = { identity, version, isAmount: true };
   const birth = own?.birth ?? nameText(name);
   const isExact = (local.isExact || own?.isExact) && typeof local.delta !== "bigint";
   const amount = accumulate(own ? countOf(own.envelope) ?? 0 : 0, local.delta, isExact);
-  const deletes = hasValue(top, version) ? [] : ending;
+  const deletes = base === undefined ? ending : [];
   return {
     ...name,
     ...exactIf(isExact),
@@ -181,7 +230,7 @@ function nextAmount(
 }
 
 /** Returns a write that takes the place of all that is shown. @param held It notes the amounts among them. */
-function nextTop(held: readonly Write[], local: LocalWrite, { top }: View): Write {
+function nextTop(held: readonly Write[], local: LocalWrite, { top, base }: View): Write {
   const { identity, version, envelope, intent } = local;
   const amounts = held.filter(({ isAmount }) => isAmount).sort(byRank).reverse();
   const noted = amounts.length === 0 ? undefined : new Map(
@@ -198,11 +247,13 @@ function nextTop(held: readonly Write[], local: LocalWrite, { top }: View): Writ
   const isExact = (count !== undefined && typeof count !== "bigint") ||
     amounts.some((one) => one.isExact);
   const write = { identity, version, isAmount: false, rank, noted, ...exactIf(isExact) };
-  if (envelope === undefined) return { ...write, kind: "none", envelope: deleteBy(local.writer) };
+  if (envelope === undefined) {
+    const derived = derivedIf(local.mergeRules !== undefined && intent?.kind === "derived");
+    return { ...write, kind: "none", envelope: deleteBy(local.writer), ...derived };
+  }
   if (intent === undefined) return { ...write, kind: "value", envelope };
   if (intent.kind === "derived") return { ...write, kind: "value", envelope, isDerived: true };
   if (intent.kind !== "sum") return { ...write, kind: intent.kind, envelope };
-  const base = hasValue(top, version) ? top : undefined;
   if (base?.kind === "max" || base?.kind === "min") return { ...write, kind: base.kind, envelope };
   if (noted === undefined || countOf(envelope) === undefined) {
     return { ...write, kind: "value", envelope, ...derivedIf(base?.isDerived) };

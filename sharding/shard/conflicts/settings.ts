@@ -48,11 +48,19 @@ export interface LinkSettings {
    * not. Absent until all members have peer protocol 14.
    */
   readonly isExact?: boolean;
+  /**
+   * The merge rules of peer protocol 20, absent until the cluster has that version. `local` marks and lists writes by
+   * them, but shows the values of release 0.6.0. `shared` also merges expiries, because all linked clusters do.
+   */
+  readonly mergeRules?: "local" | "shared";
   /** Set while sessions name this site: the highest version of one that it may have returned without its tag. */
   readonly untaggedUpTo?: number;
   /** The link definitions as base64 of JSON, and the version of the book that had them (`links/states.ts`). */
   readonly bookCopy?: { readonly version: number; readonly text: string };
 }
+
+/** The settings that select the merge rules. */
+export type MergeRules = Pick<LinkSettings, "mergeRules">;
 
 /** The settings that are in force. */
 export interface Links extends LinkSettings {

@@ -1,6 +1,6 @@
 /**
  * The view of a linked key: what readers see of its writes, and which of them have lost. It depends on the set of
- * writes and on the time, never on their order or on a setting. So clusters that hold the same show the same.
+ * writes and on the time, never on their order or on a policy. So clusters that hold the same show the same.
  *
  * | writes           | shown                                                                        |
  * | ---------------- | ---------------------------------------------------------------------------- |
@@ -16,12 +16,21 @@
  *
  * A sum is decimal if one of its writes is exact. An amount that would take it beyond the limits of decimals has lost.
  *
+ * From peer protocol 20 on (`LinkSettings.mergeRules`), the expiry merges separately (`lifetime.ts`), and equal
+ * deletes or documents conflict if one of them is derived.
+ *
  * A value that has expired counts as a delete of the same name and rank: it uncovers no older loser.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
-import { valueBodyStart, valueContentType, valueExpiry, valueWriter } from "../model/value.ts";
+import {
+  valueBodyStart,
+  valueContentType,
+  valueExpiry,
+  valueWriter,
+  withExpiry,
+} from "../model/value.ts";
 import {
   accumulate,
   type Count,
@@ -33,10 +42,20 @@ import {
   plus,
   plusExactly,
 } from "./count.ts";
+import {
+  changeOf,
+  isDelete,
+  isTouchBeneath,
+  lifetimeOf,
+  type MergedExpiry,
+  mergedExpiryOf,
+  outlivesExpiry,
+} from "./lifetime.ts";
 import { type Merge, mergeOf } from "./merge.ts";
-import { byRank, hadLost, nameText, type Note, type Write } from "./write.ts";
+import type { MergeRules } from "./settings.ts";
+import { byRank, expiryOfWrite, hadLost, nameText, type Note, type Write } from "./write.ts";
 
-export { byRank };
+export { byRank, expiryOfWrite };
 
 /** The sight of a key's writes at a time. Each is in `shown` or `lost`, except amounts that `ending` has noted in whole. */
 export interface View {
@@ -44,6 +63,8 @@ export interface View {
   readonly envelope: Uint8Array | undefined;
   /** Undefined if there are only amounts. */
   readonly top: Write | undefined;
+  /** The top, if it has a value. */
+  readonly base: Write | undefined;
   /** The writes whose notes count: the top, and the sets or deletes that leave the same. */
   readonly ending: readonly Write[];
   /** They are in the value, equal to it, or over. */
@@ -52,14 +73,13 @@ export interface View {
   readonly lost: readonly Write[];
   /** Set if the top is a document, and not alone. Then a lost write may have fields in the value, and be the top. */
   readonly merge?: Merge;
+  /** Set if a value is on top, and not alone. */
+  readonly expiry?: MergedExpiry;
+  /** Those of `lost` that have lost only their expiry. */
+  readonly outlived?: readonly Write[];
 }
 
 const none: readonly Write[] = [];
-
-/** Returns the version at which a write expires; `Infinity` if it stays. */
-export function expiryOfWrite({ envelope }: Pick<Write, "envelope">): number {
-  return valueExpiry(envelope, 0, envelope.length);
-}
 
 /** Tells whether a write has expired: here, or in a cluster that has passed it on without its value. */
 export function isOver(write: Write, now: number): boolean {
@@ -67,39 +87,50 @@ export function isOver(write: Write, now: number): boolean {
   return expiry <= now || (write.kind === "none" && expiry !== Infinity);
 }
 
-/** Tells whether a write is there and gives its key a value. */
-export function hasValue(write: Write | undefined, now: number): write is Write {
-  return write !== undefined && write.kind !== "none" && !isOver(write, now);
-}
-
 /** Returns the view of some writes. */
-export function viewOf(writes: readonly Write[], now: number): View {
+export function viewOf(writes: readonly Write[], now: number, { mergeRules }: MergeRules): View {
   if (writes.length === 1 && !writes[0].isAmount) {
-    const envelope = hasValue(writes[0], now) ? writes[0].envelope : undefined;
-    return { envelope, top: writes[0], ending: writes, shown: writes, lost: none };
+    const [top] = writes;
+    const base = top.kind === "none" || isOver(top, now) ? undefined : top;
+    return { envelope: base?.envelope, top, base, ending: writes, shown: writes, lost: none };
   }
   const standing = writes.filter(({ isAmount }) => !isAmount).sort(byRank);
   const top = standing.at(0);
-  const value = hasValue(top, now) ? top : undefined;
+  const expiry = mergeRules && mergedExpiryOf(standing);
+  const hasEnded = (write: Write) =>
+    write.kind !== "none" && expiry?.moved.includes(write) ? expiry.at <= now : isOver(write, now);
+  const lasting = (envelope: Uint8Array) =>
+    top && expiry?.moved.includes(top) ? withExpiry(envelope, expiry.at) : envelope;
+  const base = top === undefined || top.kind === "none" || hasEnded(top) ? undefined : top;
+  const value = base && { ...base, envelope: lasting(base.envelope) };
   const isExtreme = value?.kind === "max" || value?.kind === "min";
   const end = standing.findIndex((one, place) =>
     place > 0 &&
-    !(isExtreme && one.kind === value.kind && !isOver(one, now) && !hadLost(one, standing) &&
+    !(isExtreme && one.kind === value.kind && !hasEnded(one) && !hadLost(one, standing) &&
       isSameType(one.envelope, value.envelope))
   );
   const run = end < 0 ? standing : standing.slice(0, end);
-  const merge = value && mergeOf(standing, (write) => isOver(write, now));
-  const whole = value && merge ? { ...value, envelope: merge.envelope } : value;
+  const merge = value && mergeOf(standing, hasEnded);
+  const whole = value && merge ? { ...value, envelope: lasting(merge.envelope) } : value;
   const shown: Write[] = [];
   const lost: Write[] = [];
+  const outlived: Write[] = [];
   for (const write of standing) {
-    const isShown = merge?.parts.includes(write)
-      ? !merge.beaten.has(write)
-      : run.includes(write) || isOver(write, now) || isRedundant(write, whole) ||
-        nameText(write) === top?.root;
-    (isShown ? shown : lost).push(write);
+    const isRoot = nameText(write) === top?.root;
+    const isBeneath = expiry !== undefined && isTouchBeneath(write, standing[0]);
+    const isRepeated = mergeRules !== undefined && !isBeneath &&
+      (isRepeatedDelete(write, standing[0]) || isRepeatedDocument(write, merge?.parts ?? none));
+    const isShown = !isRepeated && (
+      merge?.parts.includes(write)
+        ? !merge.beaten.has(write)
+        : run.includes(write) || hasEnded(write) || isRedundant(write, whole) || isRoot || isBeneath
+    );
+    const isOutlived = isShown && !isRoot && expiry?.beaten.includes(write) &&
+      (!hasEnded(write) || !isOver(write, now) || (value !== undefined && isRevocation(write)));
+    if (isOutlived) outlived.push(write);
+    (isShown && !isOutlived ? shown : lost).push(write);
   }
-  const equals = standing.filter((write) => leavesSame(write, whole, now));
+  const equals = standing.filter((write) => leavesSame(write, whole, hasEnded(write)));
   const ending = top === undefined ? none : [top, ...equals];
   const amounts = writes.filter(({ isAmount }) => isAmount)
     .sort((left, right) => left.identity - right.identity || left.version - right.version);
@@ -131,7 +162,17 @@ export function viewOf(writes: readonly Write[], now: number): View {
   }
   const isPlain = counted.length === 0 && run.length <= 1;
   const envelope = isPlain ? whole?.envelope : sumOf({ totals, value, counted });
-  return { envelope, top, ending, shown: [...shown, ...counted], lost, merge };
+  return {
+    envelope,
+    top,
+    base,
+    ending,
+    shown: [...shown, ...counted],
+    lost,
+    merge,
+    expiry,
+    outlived,
+  };
 }
 
 /** Returns the latest note of an amount among some writes and its floor. */
@@ -197,17 +238,40 @@ function isRedundant(write: Write, value: Write | undefined): boolean {
   return isSame(write, value) && (!isDerived || write.kind === "sum");
 }
 
+/** Returns whether a write has shortened a TTL. If that has lost, it stays listed for as long as the key lives. */
+function isRevocation(write: Write): boolean {
+  return outlivesExpiry(write) && changeOf(write).kind === "shortened";
+}
+
+/** Returns whether a delete lies beneath another one, and one of them is derived. */
+function isRepeatedDelete(write: Write, top: Write): boolean {
+  return write !== top && (write.isDerived === true || top.isDerived === true) &&
+    isDelete(write) && isDelete(top);
+}
+
+/** Returns whether a part of a merge equals a higher one, and one of them is an update. Their fields may not collide. */
+function isRepeatedDocument(write: Write, parts: readonly Write[]): boolean {
+  return parts.slice(0, Math.max(0, parts.indexOf(write))).some((one) =>
+    (lifetimeOf(write)?.isUpdate || lifetimeOf(one)?.isUpdate) && !isTouchBeneath(write, one) &&
+    isSameBody(write.envelope, one.envelope)
+  );
+}
+
 /** Tells whether a write has set the value on top, or has left none as the top has. */
-function leavesSame(write: Write, value: Write | undefined, now: number): boolean {
-  if (value === undefined) return write.kind === "none" || isOver(write, now);
+function leavesSame(write: Write, value: Write | undefined, hasEnded: boolean): boolean {
+  if (value === undefined) return write.kind === "none" || hasEnded;
   // A `max`, a `min` or a `sum` has the additions in its number. It does not end them.
   return (write.kind === "value" || write.kind === "fields") && isSame(write, value);
 }
 
 /** Tells whether two envelopes differ in their writers at most. */
 export function isSameValue(left: Uint8Array, right: Uint8Array): boolean {
-  const bodyOf = (bytes: Uint8Array) => bytes.subarray(valueBodyStart(bytes, 0, bytes.length));
   return valueExpiry(left, 0, left.length) === valueExpiry(right, 0, right.length) &&
-    Buffer.compare(bodyOf(left), bodyOf(right)) === 0 &&
+    isSameBody(left, right);
+}
+
+function isSameBody(left: Uint8Array, right: Uint8Array): boolean {
+  const bodyOf = (bytes: Uint8Array) => bytes.subarray(valueBodyStart(bytes, 0, bytes.length));
+  return Buffer.compare(bodyOf(left), bodyOf(right)) === 0 &&
     valueContentType(left, 0, left.length) === valueContentType(right, 0, right.length);
 }

@@ -24,6 +24,7 @@ import {
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
 import { exactNumberOf } from "../model/numbers.ts";
+import { valueExpiry } from "../model/value.ts";
 import type { Count } from "./count.ts";
 
 /** Names a write in all clusters. It is never used twice. */
@@ -77,7 +78,10 @@ export interface Write extends WriteName {
   readonly birth?: string;
   /** Of `add`: the part that a delete had met. It stays out of the sum once that delete is forgotten. */
   readonly floor?: Note;
-  /** Of `sum`, also when it has expired: the name of the value to which it has added, if any. */
+  /**
+   * Of `sum`, also when it has expired: the name of the value to which it has added, if any. Of another value: its
+   * lifetime (`lifetime.ts`), if it has one.
+   */
   readonly root?: string;
   /** If it matters: the writes of its key that its cluster had met, but for those of its own identity. */
   readonly past?: Seen;
@@ -90,10 +94,9 @@ export interface Write extends WriteName {
   readonly isExact?: true;
   /**
    * Set if its value, or one of its fields, was computed from the previous value, as by a patch. An equal concurrent
-   * write is then a conflict, since only one of the two updates has taken effect.
+   * write is then a conflict, since only one of the two updates has taken effect. A conditional delete has it too.
    *
-   * It affects which writes are listed, never the visible value. So a cluster that lacks peer protocol 15 gets the
-   * write without it, and still converges.
+   * It affects which writes are listed, never the visible value.
    */
   readonly isDerived?: true;
 }
@@ -110,13 +113,18 @@ const flagPast = 0x40;
 const flagRoot = 0x80;
 const noFloor: Note = { amount: 0, version: 0 };
 
+/** Returns the version at which a write expires; `Infinity` if it stays. */
+export function expiryOfWrite({ envelope }: Pick<Write, "envelope">): number {
+  return valueExpiry(envelope, 0, envelope.length);
+}
+
 /** Tells whether a write is known. */
 export function covers(seen: Seen, { identity, version }: WriteName): boolean {
   return version <= (seen.get(identity) ?? 0);
 }
 
 /** Tells whether a write is another one, or is known to have come after it. */
-export function knew(write: Write, other: Stamp): boolean {
+export function knew(write: Write, other: Pick<Stamp, "identity" | "version">): boolean {
   const { identity, version, past } = write;
   return other.version <= (identity === other.identity ? version : past?.get(other.identity) ?? 0);
 }

@@ -304,6 +304,17 @@ export function withLaterExpiry(envelope: Uint8Array, micros: number): Uint8Arra
   return later;
 }
 
+/** Returns a copy of an envelope with another expiry, or with none for `Infinity`. */
+export function withExpiry(envelope: Uint8Array, expiry: number): Uint8Array {
+  const rest = envelope.subarray((envelope[0] & expiryFlag) === 0 ? 1 : 1 + expirySizeBytes);
+  const restStart = expiry === Infinity ? 1 : 1 + expirySizeBytes;
+  const changed = new Uint8Array(restStart + rest.length);
+  changed[0] = expiry === Infinity ? envelope[0] & ~expiryFlag : envelope[0] | expiryFlag;
+  if (expiry !== Infinity) setU64(new DataView(changed.buffer), 1, expiry);
+  changed.set(rest, restStart);
+  return changed;
+}
+
 /** Returns the version at which a value that is written at `version` expires. */
 export function expiryOf(version: number, ttlMicros: number): number {
   return Math.min(version + ttlMicros, Number.MAX_SAFE_INTEGER - 1);

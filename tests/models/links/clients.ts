@@ -13,10 +13,10 @@ import {
   without,
   writesOver,
 } from "../../../sharding/shard/conflicts/change.ts";
-import { takenEnvelope } from "../../../sharding/shard/conflicts/merge.ts";
+import { takenValue } from "../../../sharding/shard/conflicts/conflicts.ts";
 import { readRecord } from "../../../sharding/shard/conflicts/record.ts";
 import { type Intent, lostCountMax } from "../../../sharding/shard/conflicts/rule.ts";
-import { viewOf } from "../../../sharding/shard/conflicts/view.ts";
+import { isOver, viewOf } from "../../../sharding/shard/conflicts/view.ts";
 import { nameText, type Write } from "../../../sharding/shard/conflicts/write.ts";
 import { decodeValue } from "../../../sharding/shard/model/value.ts";
 import { envelopeOf, textOf } from "../../sharding/shard/conflicts/fixture.ts";
@@ -37,12 +37,25 @@ export const tastes = {
 /** The writes of a history whose documents have a counter. Increments of 1 often have equal results. */
 export const countedDocuments = ["field add", "field add", "document"] as const;
 
-type Wish = typeof tastes[keyof typeof tastes][number] | typeof countedDocuments[number];
+/** The writes of histories whose keys have a TTL. A `constant` is the same in every cluster. */
+export const sessions = [
+  ["word", "touch", "touch", "checked word", "delete", "decide"],
+  ["constant", "checked constant", "checked constant", "touch", "delete", "checked delete"],
+  ["document", "patch", "patch", "touch", "touch"],
+  ["document", "patch", "patch", "touch", "checked delete", "word", "decide"],
+] as const;
+
+type Wish =
+  | typeof tastes[keyof typeof tastes][number]
+  | typeof countedDocuments[number]
+  | typeof sessions[number][number];
+
+const derived = { kind: "derived", delta: undefined } as const;
 
 /** Returns a key as it is now. */
 export function look(cluster: Cluster, key: string, version = cluster.next().version) {
   const record = readRecord(key, { ...cluster.next(), version });
-  const { lost } = viewOf(record.writes, version);
+  const { lost } = viewOf(record.writes, version, cluster.links);
   const bytes = record.shown?.bytes;
   const expiry = bytes && decodeValue(bytes, 0).expiresAt;
   return { record, lost, text: textOf(bytes), expiry, held: record.writes.map(nameText) };
@@ -65,20 +78,30 @@ export class Clients {
     const change = this.#changeOf(wish, before.text, cluster.links.isExact);
     if (change === undefined) return;
     const { text, intent } = change;
-    const kept = intent === undefined ? undefined : before.expiry;
+    const kept = intent === undefined || text === undefined ? undefined : before.expiry;
     const expiry = ttlMicros === undefined || text === undefined
       ? kept
       : context.version + ttlMicros;
     const envelope = text === undefined ? undefined : envelopeOf(text, { expiry });
-    const kind = intent?.kind === "sum" ? "add" : intent?.kind ?? (envelope ? "set" : "delete");
+    const update = intent?.kind !== "sum" ? intent?.kind : wish === "touch" ? wish : "add";
+    const kind = envelope === undefined ? "delete" : update ?? "set";
+    const isChecked = intent?.kind === "derived";
     const writes = localWrites({ key, envelope, intent }, context);
-    const after = this.#commit(cluster, key, { kind, text, expiry, delta: intent?.delta, writes });
+    const after = this.#commit(cluster, key, {
+      kind,
+      text,
+      expiry,
+      delta: intent?.delta,
+      writes,
+      isChecked,
+    });
     same([after.text, after.expiry], [text, expiry], "A client does not read what it was answered");
     const losers = before.lost.filter(({ isAmount }) => !isAmount).map(nameText);
     const stillLost = after.lost.map(nameText);
-    // A loser that has the value which is written now has nothing more to say.
+    // A loser that has the value which is written now has nothing more to say, nor has one whose own TTL is over.
     const ended = before.lost.filter((one) =>
-      losers.includes(nameText(one)) && !stillLost.includes(nameText(one)) &&
+      !isOver(one, context.version) && losers.includes(nameText(one)) &&
+      !stillLost.includes(nameText(one)) &&
       !(after.held.includes(nameText(one)) && (textOf(one.envelope) || undefined) === text)
     );
     ok(ended.length <= Math.max(0, losers.length - lostCountMax), "A write has ended a conflict");
@@ -89,7 +112,7 @@ export class Clients {
     const writes = changeWrites(key, tidy, cluster.next());
     if (writes.length === 0) return [];
     const { record, held, lost } = look(cluster, key);
-    const shown = textOf(viewOf(record.writes, cluster.next().version).envelope);
+    const shown = textOf(viewOf(record.writes, cluster.next().version, cluster.links).envelope);
     const kind = shown === undefined && lost.length === 0 ? "forget" : "dismiss";
     const after = this.#commit(cluster, key, { kind, writes });
     same(after.text, shown, "A tidy has changed a value");
@@ -101,21 +124,21 @@ export class Clients {
     const { record, lost } = look(cluster, key);
     if (lost.length === 0) return;
     const loser = lost[this.draw(lost.length)];
-    const view = viewOf(record.writes, context.version);
+    const view = viewOf(record.writes, context.version, cluster.links);
     const isTaken = this.draw(2) === 0 && !loser.isAmount;
-    const fewer = without(record.writes, loser.isAmount ? [] : [loser], context.version);
+    const fewer = without(record.writes, loser.isAmount ? [] : [loser], context);
     if (!isTaken && fewer.length < record.writes.length) {
       const outcome = { writes: fewer, isTold: true };
       const writes = treeWrites(key, { before: record, outcome }, context);
       return void this.#commit(cluster, key, { kind: "dismiss", writes });
     }
-    const taken = loser.kind === "none" ? undefined : takenEnvelope(view, loser);
-    const envelope = isTaken ? taken : view.envelope;
+    const envelope = isTaken ? takenValue(loser, view) : view.envelope;
     const writes = writesOver(record, { key, envelope, decided: [loser] }, context);
     const [text, expiry] = [textOf(envelope), envelope && decodeValue(envelope, 0).expiresAt];
     const kind = envelope === undefined ? "delete" : "set";
-    const after = this.#commit(cluster, key, { kind, text, expiry, writes });
-    same([after.text, after.lost.map(nameText).includes(nameText(loser))], [text, false]);
+    const after = this.#commit(cluster, key, { kind, text, expiry, writes, isDecision: true });
+    const shown = (expiry ?? Infinity) > context.version ? text : undefined;
+    same([after.text, after.lost.map(nameText).includes(nameText(loser))], [shown, false]);
   }
 
   #changeOf(
@@ -126,23 +149,27 @@ export class Clients {
     const { draw } = this;
     const word = () => `w${++this.#wordCount}`;
     if (wish === "word") return { text: `"${word()}"` };
+    if (wish === "checked word") return { text: `"${word()}"`, intent: derived };
+    if (wish === "constant") return { text: "{}" };
+    if (wish === "checked constant") return { text: "{}", intent: derived };
+    if (wish === "checked delete") return text === undefined ? undefined : { intent: derived };
     if (wish === "number") return { text: String(draw(20)) };
     if (wish === "delete") return text === undefined ? undefined : {};
     if (wish === "touch") {
       return text ? { text, intent: { kind: "sum", delta: undefined } } : undefined;
     }
-    if (wish === "document" || wish === "field add") {
+    if (wish === "document" || wish === "patch" || wish === "field add") {
       const document = text?.startsWith("{") ? JSON.parse(text) : { inner: {}, set: [] };
       if (wish === "field add") {
         const sum = JSON.stringify({ ...document, count: (document.count ?? 0) + 1 });
-        return { text: sum, intent: { kind: "derived", delta: undefined } };
+        return { text: sum, intent: derived };
       }
       const parent = draw(3) === 0 ? document.inner : document;
       if (draw(4) > 0) parent[`f${draw(3)}`] = word();
       else document.set.push(word());
       if (draw(3) === 0) delete parent[`f${draw(3)}`];
       if (draw(5) === 0) document.set.shift();
-      return { text: JSON.stringify(document) };
+      return { text: JSON.stringify(document), intent: wish === "patch" ? derived : undefined };
     }
     const number = text === undefined ? undefined : Number(text);
     if (Number.isNaN(number)) return undefined;
@@ -159,14 +186,16 @@ export class Clients {
   #commit(
     cluster: Cluster,
     key: string,
-    { writes, ...deed }: Pick<Deed, "kind" | "text" | "expiry" | "delta"> & {
-      readonly writes: readonly TreeWrite[];
-    },
+    { writes, ...deed }:
+      & Pick<Deed, "kind" | "text" | "expiry" | "delta" | "isChecked" | "isDecision">
+      & {
+        readonly writes: readonly TreeWrite[];
+      },
   ) {
     const { version } = cluster.next();
     const before = look(cluster, key, version);
     // A part of a value may have expired since it was last looked at.
-    const due = textOf(viewOf(before.record.writes, version).envelope);
+    const due = textOf(viewOf(before.record.writes, version, cluster.links).envelope);
     cluster.store.write(writes, version);
     const after = look(cluster, key, version);
     const decided = before.lost.filter((one) => !after.held.includes(nameText(one)));
@@ -183,6 +212,9 @@ export class Clients {
     const bit = oracle?.note({
       ...deed,
       ...now,
+      mergeRules: cluster.links.mergeRules,
+      expiryBefore: before.text === undefined ? undefined : before.expiry ?? Infinity,
+      hasLost: before.lost.length > 0,
       made: after.record.writes.filter((one) => !before.held.includes(nameText(one))),
       removed: before.held.filter((name) => !after.held.includes(name)),
       ended: wordsIn(before.text, due, ...textsOf(decided)).filter((word) => !stays.includes(word)),

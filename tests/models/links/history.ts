@@ -16,6 +16,8 @@
  *   it.
  * - Each increment of a field counts, or its key lists a conflict.
  * - The later of two writes wins, and expiry uncovers no loser.
+ * - Equal updates conflict, the expiry merges separately, and a `touch` revives nothing (`accounting.ts`).
+ * - A cluster of release 0.6.0 shows the same values.
  * - A delete is forgotten only when all clusters have seen it or one is unreachable.
  *
  * Shards, locks, encoding, rollback detection and clock comparison are left to the simulator.
@@ -27,9 +29,13 @@
  */
 import { deepStrictEqual as same, ok } from "node:assert/strict";
 import { nameText } from "../../../sharding/shard/conflicts/write.ts";
+import { hasMovedExpiry } from "../../../sharding/shard/conflicts/lifetime.ts";
+import { viewOf } from "../../../sharding/shard/conflicts/view.ts";
+import { decodeValue } from "../../../sharding/shard/model/value.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { settingsOf, textOf } from "../../sharding/shard/conflicts/fixture.ts";
-import { Clients, countedDocuments, look, tastes } from "./clients.ts";
+import { type Account, judgeAccount } from "./accounting.ts";
+import { Clients, countedDocuments, look, sessions, tastes } from "./clients.ts";
 import { allKeys, Cluster, type Mistake, type Page } from "./cluster.ts";
 
 type Way = readonly [taker: number, giver: number];
@@ -54,6 +60,11 @@ export function runCountedHistory(seed: number): number {
   return run(new History(seed, { hasFieldAdds: true }), [10, 20, 60][seed % 3]);
 }
 
+/** Runs a history of keys with a TTL. It is short, so that few writes are overwritten. */
+export function runSessionHistory(seed: number): number {
+  return run(new History(seed, { hasSessions: true }), [15, 30, 90][seed % 3]);
+}
+
 function run(history: History, stepCount: number): number {
   for (let step = 0; step < stepCount; step++) history.step();
   history.end();
@@ -75,31 +86,44 @@ class History {
 
   constructor(
     seed: number,
-    { mistake, hasFieldAdds = false }: { mistake?: Mistake; hasFieldAdds?: boolean },
+    { mistake, hasFieldAdds = false, hasSessions = false }: {
+      mistake?: Mistake;
+      hasFieldAdds?: boolean;
+      hasSessions?: boolean;
+    },
   ) {
     const random = new SeededRandom(seed);
     const draw = this.#draw = (below) => random.below(below);
     const nameIn = <Table extends object>(table: Table) =>
       this.#one(Object.keys(table)) as keyof Table;
-    const [shape, taste] = [nameIn(shapes), hasFieldAdds ? "documents" : nameIn(tastes)];
+    const [shape, taste] = [
+      nameIn(shapes),
+      hasFieldAdds ? "documents" : hasSessions ? "records" : nameIn(tastes),
+    ];
     const isPure = taste === "additions" || taste === "documents";
+    const isAccounted = hasSessions && draw(3) > 0;
     this.#plan = {
       shape,
       taste,
-      wishes: hasFieldAdds ? countedDocuments : tastes[taste],
+      hasSessions,
+      /** Set if nothing expires before the end, and no fault loses a write. */
+      isAccounted,
+      releases:
+        (["current", "previous", "current", "mixed", "current"] as const)[Math.floor(seed / 4) % 5],
+      wishes: hasSessions ? this.#one(sessions) : hasFieldAdds ? countedDocuments : tastes[taste],
       arithmetic: (["exact", "doubles", "exact", "changing"] as const)[seed % 4],
       keys: allKeys.slice(draw(3)),
-      hasExpiry: draw(2) === 0 && taste !== "documents",
-      hasRestores: draw(3) === 0 && shape !== "tree",
+      hasExpiry: (draw(2) === 0 && taste !== "documents") || hasSessions,
+      hasRestores: draw(3) === 0 && shape !== "tree" && !isAccounted,
       hasSetbacks: draw(2) === 0 && taste !== "additions",
-      hasRemovals: draw(4) === 0,
+      hasRemovals: draw(4) === 0 && !isAccounted,
       hasJumps: draw(4) === 0,
-      awayMicros: draw(3) === 0 ? 30 * second : 1e14,
+      awayMicros: draw(3) === 0 && !isAccounted ? 30 * second : 1e14,
     };
     this.#world = { time: 1.8e15, mistake };
     this.#clients = new Clients(draw);
     const count = Math.max(...shapes[shape].flat()) + 1;
-    const keepMicros = draw(3) === 0 && !isPure ? 50 * second : 1e14;
+    const keepMicros = draw(3) === 0 && !isPure && !isAccounted ? 50 * second : 1e14;
     this.#clusters = Array.from({ length: count }, (_, place) => {
       const cluster = new Cluster(place, this.#world);
       const isMerging = hasFieldAdds
@@ -110,6 +134,11 @@ class History {
         ...settingsOf(place + 1, { kind: isMerging ? "merge" : "last", keepMicros }),
         correctionMicros: mistake === "clocks are trusted" ? 0 : -cluster.clockError,
         isExact: this.#plan.arithmetic === "exact",
+        mergeRules: ({
+          current: "shared",
+          previous: undefined,
+          mixed: place === seed % 3 ? undefined : "local",
+        } as const)[this.#plan.releases],
       };
       return cluster;
     });
@@ -161,7 +190,9 @@ class History {
     const canStay = (shape === "mesh" || shape === "ring") && this.#draw(2) === 0;
     if (this.#removed.length > 0 && !canStay) this.#relink(this.#removed[0]);
     this.#drain();
+    for (const key of allKeys) this.#account(key);
     this.#world.time += 3 * hour;
+    if (this.#plan.isAccounted) this.#world.time += 200 * hour;
     for (const cluster of this.#clusters) for (const key of allKeys) this.#tidy(cluster, key);
     this.#drain();
     const isWhole = !hasExpiry && !hasRemovals && !hasRestores && awayMicros > hour;
@@ -180,9 +211,9 @@ class History {
         const { held, text, expiry, lost } = look(cluster, key);
         const listed = lost.map(({ envelope }) => textOf(envelope) ?? "");
         oracle.judge({ met: cluster.met.get(key) ?? 0n, held, text, listed }, calm);
-        return [text, expiry, lost.map(nameText).sort()];
+        return { text, expiry, lost: lost.map(nameText) };
       });
-      for (const sight of shape === "tree" ? [] : sights) same(sight, sights[0], "Clusters differ");
+      this.#compare(sights);
     }
     for (const [taker, giver] of this.#ways) {
       for (const [key, deeds] of this.#clusters[giver].met) {
@@ -191,11 +222,42 @@ class History {
     }
   }
 
+  /** Judges a key before its values expire, at a time that is the same in all clusters. */
+  #account(key: string): void {
+    const now = Math.max(...this.#clusters.map((cluster) => cluster.next().version));
+    const accounts = this.#clusters.map((cluster) => {
+      const { record: { writes }, held } = look(cluster, key);
+      const { envelope, lost } = viewOf(writes, now, cluster.links);
+      const expiry = envelope && decodeValue(envelope, 0).expiresAt;
+      ok(this.#plan.releases === "current" || !hasMovedExpiry(writes), "A link would halt");
+      return { text: textOf(envelope), expiry, held, lost: lost.map(nameText) };
+    });
+    // A cluster whose clock has jumped back holds writes without the values that have expired.
+    if (!this.#plan.hasJumps) this.#compare(accounts);
+    for (const [place, { met, links }] of this.#clusters.entries()) {
+      const oracle = this.#clients.oracles.get(key);
+      if (!oracle || !this.#plan.isAccounted || links.mergeRules === undefined) continue;
+      judgeAccount(oracle.among(met.get(key) ?? 0n), accounts[place], oracle.knows.bind(oracle));
+    }
+  }
+
+  /** All clusters show the same value, and those of one release list the same conflicts. */
+  #compare(sights: readonly Omit<Account, "held">[]): void {
+    if (this.#plan.shape === "tree") return;
+    for (const [place, { text, expiry, lost }] of sights.entries()) {
+      same([text, expiry], [sights[0].text, sights[0].expiry], "Clusters differ");
+      const { mergeRules } = this.#clusters[place].links;
+      const peer = sights[this.#clusters.findIndex(({ links }) => links.mergeRules === mergeRules)];
+      same(lost.toSorted(), peer.lost.toSorted(), "Clusters list other conflicts");
+    }
+  }
+
   #write(cluster: Cluster): void {
-    const { taste, wishes, keys, hasExpiry } = this.#plan;
+    const { taste, wishes, keys, hasExpiry, hasSessions, isAccounted } = this.#plan;
     const wish = this.#one(wishes);
-    const isTimed = hasExpiry && this.#draw(4) === 0;
-    const ttlMicros = (taste === "additions" ? 100 * hour : 1) + this.#draw(120 * second);
+    const isTimed = hasExpiry && (this.#draw(4) === 0 || (hasSessions && wish === "touch"));
+    const isLong = taste === "additions" || isAccounted;
+    const ttlMicros = (isLong ? 100 * hour : 1) + this.#draw(120 * second);
     this.#clients.write(cluster, this.#one(keys), {
       wish,
       ttlMicros: isTimed ? ttlMicros : undefined,

@@ -1,7 +1,7 @@
 import { ok, throws } from "node:assert/strict";
 import { fewOf, isSweep, numbersTo, withShare } from "../../support/share.ts";
 import { type Mistake, mistakes } from "./cluster.ts";
-import { runCountedHistory, runHistory } from "./history.ts";
+import { runCountedHistory, runHistory, runSessionHistory } from "./history.ts";
 import { stories } from "./stories.ts";
 
 for (const mistake of mistakes) {
@@ -47,6 +47,14 @@ Deno.test(
   "links: each increment of a field counts, or a conflict is listed",
   withShare({ few: 100, sweep: 500 }, (share) => {
     for (const seed of share.of(numbersTo(10_000))) runCountedHistory(seed);
+  }),
+);
+
+// Guarantee: REP-2
+Deno.test(
+  "links: each update and each change of a TTL applies, is overwritten, or is listed",
+  withShare({ few: 200, sweep: 2_000 }, (share) => {
+    for (const seed of share.of(numbersTo(100_000))) runSessionHistory(seed);
   }),
 );
 

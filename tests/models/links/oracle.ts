@@ -9,7 +9,16 @@ import { nameText, type Write } from "../../../sharding/shard/conflicts/write.ts
 
 /** A write of a client, a decision, or a tidy. */
 export interface Deed {
-  readonly kind: "set" | "delete" | "add" | "max" | "min" | "derived" | "dismiss" | "forget";
+  readonly kind:
+    | "set"
+    | "delete"
+    | "add"
+    | "max"
+    | "min"
+    | "derived"
+    | "touch"
+    | "dismiss"
+    | "forget";
   readonly time: number;
   /** The deeds that its cluster had met. */
   readonly knew: bigint;
@@ -22,6 +31,15 @@ export interface Deed {
   /** Words that it has seen, and ended. */
   readonly ended: readonly string[];
   readonly delta?: number;
+  /** The rules of its cluster; undefined for those of release 0.6.0. */
+  readonly mergeRules?: "local" | "shared";
+  /** The expiry of the value that it has read: `Infinity` for none, undefined without a value. */
+  readonly expiryBefore?: number;
+  /** Set if it depends on what it has read. */
+  readonly isChecked?: boolean;
+  /** Set if it resolves a conflict, and if there was one. */
+  readonly isDecision?: boolean;
+  readonly hasLost?: boolean;
 }
 
 /** A key in one cluster. */
@@ -65,13 +83,13 @@ export class Oracle {
 
   /** Returns the names of all writes among some deeds. */
   writesIn(met: bigint): string[] {
-    return this.#among(met).flatMap(({ made }) => made.map(nameText));
+    return this.among(met).flatMap(({ made }) => made.map(nameText));
   }
 
   /** Gives the writes of an identity above a version to another one, among some deeds. */
   rename(met: bigint, past: { identity: number; after: number; to: number }): void {
     const names = new Map<string, string>();
-    for (const deed of this.#among(met)) {
+    for (const deed of this.among(met)) {
       const made = deed.made.map((write) => {
         if (write.identity !== past.identity || write.version <= past.after) return write;
         const renamed = { ...write, identity: past.to };
@@ -84,7 +102,7 @@ export class Oracle {
 
   /** Judges a key once the links are at rest. */
   judge(sight: Sight, calm: Calm): void {
-    const deeds = this.#among(sight.met);
+    const deeds = this.among(sight.met);
     const removed = new Set(deeds.flatMap(({ removed }) => removed));
     const replaced = new Set(deeds.flatMap((one) => one.kind === "forget" ? [] : one.removed));
     const missing = this.writesIn(sight.met).filter((name) => !removed.has(name));
@@ -116,18 +134,27 @@ export class Oracle {
     ) {
       return;
     }
-    if (top.deed.kind === "delete" || top.deed.expiry !== undefined) {
+    // `accounting.ts` judges an expiry that is merged.
+    const mayMove = top.deed.mergeRules === "shared" &&
+      standing.some(({ deed }) => deed.expiry !== top.deed.expiry);
+    if (top.deed.kind === "delete" || (top.deed.expiry !== undefined && !mayMove)) {
       equal(sight.text, undefined, "A key has a value though its last one is gone");
-    } else if (top.write.kind === "value") {
+    } else if (top.write.kind === "value" && (sight.text !== undefined || !mayMove)) {
       equal(sight.text, top.deed.text, "The last write is not shown");
     }
-    const isLast = standing.every(({ deed }) => deed.time <= top.deed.time + 1_000);
+    const isLast = standing.every(({ deed }) =>
+      deed.time <= top.deed.time + 1_000 || (deed.kind === "touch" && deed.mergeRules)
+    );
     ok(isLast || !calm.isFair, "A write wins over one that came later");
   }
 
   #judgeWords(deeds: readonly Deed[], { text, listed }: Sight, { only }: Calm): void {
     const ended = new Set(deeds.flatMap(({ ended }) => ended));
-    const expired = deeds.flatMap((one) => one.expiry === undefined ? [] : wordsIn(one.text));
+    // A value can take the expiry of a concurrent write.
+    const mayExpire = (deed: Deed) =>
+      deed.expiry !== undefined || (deed.mergeRules === "shared" &&
+        deeds.some((one) => one.expiry !== undefined && !this.knows(deed, one)));
+    const expired = deeds.flatMap((one) => mayExpire(one) ? wordsIn(one.text) : []);
     const there = new Set([...wordsIn(text, ...listed), ...expired]);
     const gone = wordsIn(...deeds.map(({ text }) => text))
       .filter((word) => !ended.has(word) && !there.has(word));
@@ -142,8 +169,7 @@ export class Oracle {
     all: readonly { readonly deed: Deed; readonly write: Write }[],
     { text }: Sight,
   ): void {
-    const knows = (deed: Deed, other: Deed) =>
-      deed === other || (deed.knew & bitOf(this.#deeds.indexOf(other))) !== 0n;
+    const knows = (deed: Deed, other: Deed) => deed === other || this.knows(deed, other);
     // A delete that was forgotten is replaced by each write that has met it.
     const standing = all.filter(({ deed }) =>
       deed.kind !== "delete" || !all.some((one) => one.deed !== deed && knows(one.deed, deed))
@@ -174,7 +200,13 @@ export class Oracle {
     near(text, kind === "min" ? Math.min(...totals) : Math.max(...totals));
   }
 
-  #among(met: bigint): Deed[] {
+  /** Returns whether one deed had observed another. */
+  knows(deed: Deed, other: Deed): boolean {
+    return (deed.knew & bitOf(this.#deeds.indexOf(other))) !== 0n;
+  }
+
+  /** Returns the deeds of a set. */
+  among(met: bigint): Deed[] {
     return this.#deeds.filter((_, place) => (met & bitOf(place)) !== 0n);
   }
 }

@@ -4,18 +4,20 @@ import { decodeMessage, encodeMessage, type Message } from "../../../server/link
 import type { Mutation } from "../../../server/node/mod.ts";
 import { LinkedClusters, type Site } from "./linked_clusters.ts";
 
+type Mark = Exclude<Capability, "hasMovedExpiry">;
+
 /** For each capability, a mutation that needs it, and the value that it leaves in `n`. */
-const needing: Readonly<Record<Capability, readonly [Mutation, string]>> = {
+const needing: Readonly<Record<Mark, readonly [Mutation, string]>> = {
   isDerived: [{ op: "field_max", key: "n", field: ["n"], digits: "1" }, '{"n":1}'],
   isExact: [{ op: "add", key: "n", operand: 0.1 }, "0.1"],
 };
 
 /** Makes the cluster `old` send the messages of release 0.6.0, and records those that it receives. */
 class OlderPeer {
-  lacks: Capability | undefined;
+  lacks: Mark | undefined;
   readonly received: Message[] = [];
 
-  constructor(all: LinkedClusters, lacks?: Capability) {
+  constructor(all: LinkedClusters, lacks?: Mark) {
     this.lacks = lacks;
     all.onTheWay = ({ from, bytes }) => {
       const message = decodeMessage(bytes);
@@ -30,7 +32,7 @@ class OlderPeer {
     };
   }
 
-  hasReceived(mark: Capability): boolean {
+  hasReceived(mark: Mark): boolean {
     return this.received.flatMap(({ keys = [] }) => keys).some(({ fresh }) =>
       fresh.some((write) => write[mark])
     );

@@ -36,6 +36,8 @@ export interface SiteShape {
   readonly aheadMs?: number;
   /** By default, memtables are tiny. */
   readonly options?: Partial<NodeOptions>;
+  /** The protocol to which a single node is pinned. */
+  readonly peerProtocol?: number;
   readonly limits?: Partial<Omit<LinksConfig, "caller">>;
 }
 
@@ -301,6 +303,7 @@ export class Site {
       options: { log: { segmentSizeBytes: 1_048_576 }, ...options },
       executor: new InlineCompactionExecutor({ disk, clock }),
       layout: { shardCount: shardCount ?? 1 },
+      peerProtocol: this.#shape.peerProtocol,
       links: {
         ...{ logSizeBytesMax: 2 ** 33, awayMs: 7 * 86_400_000, ...limits },
         caller: all.callerOf(this.#callsAs ?? this.name),

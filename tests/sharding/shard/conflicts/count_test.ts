@@ -50,7 +50,7 @@ function clusters(isExact?: boolean) {
       /** Returns the count, and the number of conflicts. */
       sight(): [Count | undefined, number] {
         const { shown, writes } = record();
-        return [shown && countOf(shown.bytes), viewOf(writes, now).lost.length];
+        return [shown && countOf(shown.bytes), viewOf(writes, now, {}).lost.length];
       },
     };
   });

@@ -16,7 +16,7 @@ import {
   writesOver,
 } from "../../../../sharding/shard/conflicts/change.ts";
 import { checkWrite } from "../../../../sharding/shard/conflicts/check.ts";
-import { takenEnvelope } from "../../../../sharding/shard/conflicts/merge.ts";
+import { takenValue } from "../../../../sharding/shard/conflicts/conflicts.ts";
 import { readRecord } from "../../../../sharding/shard/conflicts/record.ts";
 import type { Intent } from "../../../../sharding/shard/conflicts/rule.ts";
 import type {
@@ -144,7 +144,7 @@ export class Site {
   }
 
   get view() {
-    return viewOf(this.record.writes, this.version);
+    return viewOf(this.record.writes, this.version, this.links);
   }
 
   /** The value that a reader gets. */
@@ -176,10 +176,10 @@ export class Site {
   takeLost() {
     return this.#commit(() => {
       const { record, version } = this;
-      const view = viewOf(record.writes, version);
+      const view = viewOf(record.writes, version, this.links);
       const lost = view.lost.find(({ kind }) => kind !== "none");
       if (lost === undefined) return [];
-      const envelope = takenEnvelope(view, lost);
+      const envelope = takenValue(lost, view);
       return writesOver(record, { key: "k", envelope, decided: [lost] }, this);
     });
   }

@@ -81,7 +81,7 @@ const rows: Record<string, [Write[], string | undefined, ...string[]]> = {
 for (const [name, [writes, ...wanted]] of Object.entries(rows)) {
   Deno.test(`viewOf() ${name}`, () => {
     for (const ordered of [writes, writes.toReversed()]) {
-      const { envelope, lost } = viewOf(ordered, 100);
+      const { envelope, lost } = viewOf(ordered, 100, {});
       same([envelope, ...lost.map((one) => one.envelope)].map(textOf), wanted);
     }
   });
