@@ -15,6 +15,7 @@ import {
   RecoveryTargets,
   type Scratch,
   versionOfWallTime,
+  withCopies,
   withObserver,
   withSelectedLogs,
 } from "../node/mod.ts";
@@ -154,7 +155,11 @@ export async function runArchiveTask(
       });
       const { timeline: { folder }, version } = await targets.resolve(at);
       const request = { store, clock, name, timeline: folder.slice(0, -1), version, onProgress };
-      const { sizeBytes } = await createLongTermBackup({ ...request, scratch: tools.scratch() });
+      const { sizeBytes } = await createLongTermBackup({
+        ...request,
+        store: withCopies(store),
+        scratch: tools.scratch(),
+      });
       return { name, time: timeText(version), sizeBytes };
     }
     case "check": {

@@ -8,17 +8,20 @@
  */
 import {
   archivedDeclarations,
+  checkObject,
   damagedCountMax,
   deleteDamageNotice,
   type EncryptedStore,
   ifReadable,
   ignoreArchiveError,
+  isCopied,
   notifyArchivers,
   type ObjectStore,
   readArchivedPolicy,
   readDamageNotices,
   readHistory,
   readInventory,
+  reconcileCopy,
   type Scratch,
   timelineOf,
   timelineOfObject,
@@ -44,8 +47,12 @@ export interface VerifyingCluster {
    * Has the archiver check the reported damage, and returns the losses in its verdict; undefined if it cannot.
    *
    * @param untracked Replaces that of the previous verification.
+   * @param isPartial Set if only one timeline was read. An earlier finding then stays.
    */
-  findLosses(untracked: UntrackedDamage | undefined): Promise<readonly string[] | undefined>;
+  findLosses(
+    untracked: UntrackedDamage | undefined,
+    isPartial: boolean,
+  ): Promise<readonly string[] | undefined>;
 }
 
 /** The means for a verification. */
@@ -75,8 +82,9 @@ export async function runVerification(tools: VerificationTools, past?: string): 
   // Only the cluster: the first key of anybody else may be one that it lacks.
   if (tools.cluster !== undefined) await encrypted?.reencryptMetadata();
   encrypted?.usedKeyIds.clear();
-  const isOwn = past === undefined || past === tools.cluster?.timelines[0];
-  const cluster = isOwn ? tools.cluster : undefined;
+  const ownTimelines = tools.cluster && await timelinesOf(store, tools.cluster);
+  const own = past === undefined || ownTimelines?.has(timelineOf(past)) ? ownTimelines : undefined;
+  const cluster = own && tools.cluster;
   const selected = await withSelectedLogs(store);
   const report = await verifyArchive({
     store: selected,
@@ -87,7 +95,10 @@ export async function runVerification(tools: VerificationTools, past?: string): 
     checkChanges: archivedDeclarations,
     toleratesInaccessible: cluster !== undefined,
   });
-  const { pieceCount, readBytes, problems, lastGood } = report;
+  const { pieceCount, readBytes, lastGood } = report;
+  // With the wrong keys, every object appears to be corrupt.
+  const repaired = lastGood === undefined ? [] : await repairMetadata(tools, report.problems);
+  const problems = report.problems.filter(({ name }) => !repaired.includes(name));
   const keyIds = [...new Set([...encrypted?.usedKeyIds ?? [], ...report.keyIds])].sort();
   const gaps = await placeGaps(selected, report.gaps, clock);
   const damaged = problems.filter(({ isInaccessible }) => !isInaccessible);
@@ -99,7 +110,6 @@ export async function runVerification(tools: VerificationTools, past?: string): 
     await withdrawNotices(store, { past, problems }).catch(ignoreArchiveError);
   }
 
-  const own = cluster && await timelinesOf(store, cluster);
   const isForeign = (name: string): boolean => own?.has(timelineOfObject(name)) === false;
   const foreign = trackedDamage(damaged.filter(({ name }) => isForeign(name)));
   if (foreign.length > 0 || open.some(({ folder }) => isForeign(folder))) {
@@ -125,17 +135,39 @@ export async function runVerification(tools: VerificationTools, past?: string): 
     })),
     lastGood: lastGood === undefined ? null : timeText(lastGood),
     keyIds,
+    ...repaired.length > 0 && { repaired },
   };
   const concerning = problems.filter(({ name }) => !isForeign(name));
+  const isCurrent = past === undefined || past === cluster?.timelines[0];
   const losses = await cluster?.findLosses(
-    untrackedDamage({ problems: concerning, lastGood }, cluster.timelines[0]),
+    untrackedDamage(concerning, {
+      current: cluster.timelines[0],
+      nowMicros: Math.max(lastGood ?? 0, clock.wallMicros()),
+    }),
+    past !== undefined,
   );
-  if (losses !== undefined) return { ...found, failure: losses.at(0) ?? null };
+  if (losses !== undefined && isCurrent) return { ...found, failure: losses.at(0) ?? null };
   const failure = failureOfFindings(found);
-  const caveat = cluster === undefined
+  const caveat = cluster === undefined || losses !== undefined
     ? ""
     : "; the archiver could not check this, so the cluster's status may not show it";
   return { ...found, failure: failure === undefined ? null : failure + caveat };
+}
+
+/** Repairs the objects that have a copy, and returns their names. The archive of a lost cluster has no archiver for that. */
+async function repairMetadata(
+  { store, clock, scratch }: VerificationTools,
+  problems: Report["problems"],
+): Promise<string[]> {
+  const repaired: string[] = [];
+  const repair = async (name: string): Promise<void> => {
+    await reconcileCopy(store, name);
+    if (await checkObject(name, { store, clock, scratch: scratch() }) !== undefined) return;
+    repaired.push(name);
+    store.observer?.onChange();
+  };
+  for (const { name } of problems) if (isCopied(name)) await repair(name).catch(ignoreArchiveError);
+  return repaired;
 }
 
 async function timelinesOf(
@@ -148,14 +180,17 @@ async function timelinesOf(
 
 /** Returns the newest object that a cluster may not read, or that is one of too many damaged ones. */
 function untrackedDamage(
-  { problems, lastGood = 0 }: Pick<Report, "problems" | "lastGood">,
-  timeline: string,
+  problems: Report["problems"],
+  { current, nowMicros }: {
+    readonly current: string;
+    readonly nowMicros: number;
+  },
 ): UntrackedDamage | undefined {
   return problems.flatMap(({ name, version, reason, isCovered, isInaccessible }) => {
-    const isCurrent = timelineOfObject(name) === timeline;
+    const isCurrent = timelineOfObject(name) === current;
     if (version === undefined || name.includes("/kept/")) {
       // These do not leave the window with their age.
-      return isInaccessible && isCurrent ? { version: lastGood, reason } : [];
+      return isInaccessible ? { version: nowMicros, reason } : [];
     }
     const isOneOfMany = problems.length > damagedCountMax && isCurrent && !isCovered;
     return isInaccessible || isOneOfMany ? { version, reason } : [];

@@ -22,6 +22,8 @@ export interface Findings {
     readonly isExpired?: boolean;
     readonly isForeign?: boolean;
   }[];
+  /** The objects that it has written again from their copies, or the reverse. */
+  readonly repaired?: readonly string[];
   readonly lastGood: string | null;
 }
 

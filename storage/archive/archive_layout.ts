@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { copyFolder, copyName, isCopied, originalName } from "./metadata_object.ts";
 import { type ObjectStore, type StoredObject, wrapStore } from "./object_store.ts";
 import { isUnreadable } from "./timeline.ts";
 
@@ -48,6 +49,12 @@ const pointSizeBytesMax = 1_024;
 
 /** Tells whether a name is that of an object of an archive or, with a "/" at its end, of one of its folders. */
 export function isArchiveName(name: string): boolean {
+  if (name === copyFolder) return true;
+  if (name.startsWith(copyFolder)) {
+    const original = originalName(name);
+    const hasCopy = name.endsWith("/") || isCopied(original);
+    return name === copyName(original) && hasCopy && isArchiveName(original);
+  }
   const isFolder = name.endsWith("/");
   const parts = (isFolder ? name.slice(0, -1) : name).split("/");
   return layouts.some((layout) =>

@@ -51,9 +51,10 @@ export function segmentOfObject(name: string): Segment | undefined {
   return parseSegmentName(name)?.segment ?? parsePendingSegment(name);
 }
 
-/** Returns the timeline that an object, or a timeline's record, belongs to. */
+/** Returns the timeline that an object, or a record of it or of its takeover, belongs to. */
 export function timelineOfObject(name: string): string {
-  return /^past\/(.+)\.json$/.exec(name)?.[1] ?? timelineOf(name);
+  return /^past\/(.+)\.json$/.exec(name)?.[1] ??
+    /^(?:past|promoted)\/(\d{8}T\d{6}-[0-9a-f]{8})-/.exec(name)?.[1] ?? timelineOf(name);
 }
 
 /** Selects the objects to track: one of each segment before any second one, and newer ones, which expire last, first. */

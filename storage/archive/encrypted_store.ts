@@ -20,7 +20,7 @@ import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
 import { crc32 } from "node:zlib";
 import type { Clock, NamedKey, Random } from "../env/mod.ts";
 import { CopyPacer } from "./copy_pacer.ts";
-import { isMetadataObject } from "./metadata_object.ts";
+import { isMetadataObject, originalName } from "./metadata_object.ts";
 import {
   ArchiveError,
   corrupt,
@@ -99,7 +99,9 @@ export class EncryptedStore implements ObjectStore {
   async reencryptMetadata(): Promise<void> {
     const olderIds = [...this.#keys.keys()].slice(1);
     for (const { name } of olderIds.length === 0 ? [] : await this.#inner.list("")) {
-      const encrypted = isMetadataObject(name) ? await this.#inner.get(name) : undefined;
+      const encrypted = isMetadataObject(originalName(name))
+        ? await this.#inner.get(name)
+        : undefined;
       if (encrypted === undefined || !olderIds.includes(keyIdIn(encrypted))) continue;
       // A corrupt object is skipped here, and reported by verification.
       const bytes = await this.#decrypt(name, encrypted).catch(() => undefined);

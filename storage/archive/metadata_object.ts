@@ -16,9 +16,39 @@ import { ignoring } from "../env/mod.ts";
 
 const namePattern = /^(?:past|promoted)\/[^/]+\.json$|\/(?:point|drill|config|clock)\/[^/]+$/;
 
+/** See `metadata_copies.ts`. On disk. */
+export const copyFolder = "copies/";
+/** The empty objects that the archiver cannot derive from its own state. */
+const markerPattern =
+  /^revoked\/[^/]+$|^(?:past|promoted)\/[^/]+\.(?:restored|named)$|\/aborted\/\d+$/;
+
 /** Tells whether a name is that of a metadata object. */
 export function isMetadataObject(name: string): boolean {
   return namePattern.test(name);
+}
+
+/** Tells whether an object is of a kind that has a copy. */
+export function isCopied(name: string): boolean {
+  return isMetadataObject(name) || markerPattern.test(name);
+}
+
+/** Returns the name of an object's copy. The underscores keep readers from taking it for part of a timeline. */
+export function copyName(name: string): string {
+  return copyFolder + name.replaceAll("/", "_/");
+}
+
+/** Returns the name of a copy's original. Any other name is returned as it is. */
+export function originalName(name: string): string {
+  return name.startsWith(copyFolder) ? name.slice(copyFolder.length).replaceAll("_/", "/") : name;
+}
+
+/** Deletes an object on purpose. @throws {ArchiveError} */
+export async function deleteWithCopy(store: ObjectStore, name: string): Promise<void> {
+  if (!isCopied(name)) return await store.delete(name);
+  await store.delete(copyName(name));
+  await store.delete(name);
+  // A survey may have written the copy again in between.
+  await store.delete(copyName(name));
 }
 
 /** Writes a metadata object. @throws {ArchiveError} */

@@ -7,7 +7,8 @@
  * @module
  */
 import { readHistory } from "./history.ts";
-import { getMetadata, putMetadata } from "./metadata_object.ts";
+import { readCopyState } from "./metadata_copies.ts";
+import { copyName, deleteWithCopy, getMetadata, putMetadata } from "./metadata_object.ts";
 import { ArchiveError, ifIntact, type ObjectStore } from "./object_store.ts";
 import { ifReadable } from "./timeline.ts";
 
@@ -81,11 +82,12 @@ export async function deleteRestorePoint(
   let isDeleted = false;
   for (const { folder, through } of await readHistory(store, timeline)) {
     const path = `${folder}point/${name}`;
-    if (!(await store.list(`${folder}point/`)).some((object) => object.name === path)) continue;
+    const isListed = (await store.list(`${folder}point/`)).some((object) => object.name === path);
+    if (!isListed && await readCopyState(store, copyName(path)) === "missing") continue;
     // A point beyond the branch version belongs to the old primary.
     const point = through < Infinity && await ifIntact(getMetadata<RestorePoint>(store, path));
     if (point && point.version > through) continue;
-    await store.delete(path);
+    await deleteWithCopy(store, path);
     isDeleted = true;
   }
   return isDeleted;

@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { decodeMetadata, putMetadata } from "./metadata_object.ts";
+import { decodeMetadata, deleteWithCopy, putMetadata } from "./metadata_object.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { parseVersionName, versionName } from "./segment.ts";
 
@@ -107,7 +107,7 @@ export async function timelineNames(store: ObjectStore): Promise<string[]> {
 
 /** Deletes a record. @throws {ArchiveError} */
 export async function deleteTimelineRecord(store: ObjectStore, name: string): Promise<void> {
-  await store.delete(recordName(name));
+  await deleteWithCopy(store, recordName(name));
 }
 
 /** Returns the name of the empty object which shows that a timeline's primary has aborted a switchover. */

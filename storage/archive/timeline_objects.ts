@@ -7,6 +7,8 @@ import type { Clock } from "../env/mod.ts";
 import { segmentsOfHistory } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
 import { listArchive } from "./inventory.ts";
+import { listCopied } from "./metadata_copies.ts";
+import { deleteWithCopy } from "./metadata_object.ts";
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
 import { pendingLogsIn } from "./pending_log.ts";
 import { isBaseBackup, newestEndOf, parseSegmentName, segmentName } from "./segment.ts";
@@ -71,7 +73,7 @@ export async function deleteObjects(
   for (const phase of phases) {
     await inParallel(phase, requestCountMax, async (name) => {
       signal?.throwIfAborted();
-      await store.delete(name);
+      await deleteWithCopy(store, name);
     });
   }
   const deletedBytes = objects.reduce((total, { sizeBytes }) => total + sizeBytes, 0);
@@ -93,6 +95,12 @@ export async function dropTimeline(
   const isLongTerm = longTermNameOf(timeline) !== undefined;
   const { histories, segments } = await listArchive(store);
   let { objects, end } = await listTimeline(store, folder);
+  // A lost object would otherwise be written again, or stay a threat.
+  const lost = [...await listCopied(store)].filter((name) =>
+    name.startsWith(folder) && !name.startsWith(`${folder}kept/`) &&
+    !objects.some((object) => object.name === name)
+  );
+  objects = objects.concat(lost.map((name) => ({ name, sizeBytes: 0 })));
   if (objects.length === 0 && !histories.has(folder)) throw refusal("it does not exist");
   if (!isLongTerm && end > clock.wallMicros() - liveMicros) {
     throw refusal("a cluster has written into it in the last ten minutes");

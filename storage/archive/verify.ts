@@ -8,15 +8,18 @@
  */
 import { type Clock, noKeyId } from "../env/mod.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
-import { segmentOfObject } from "./damage_notices.ts";
+import { segmentOfObject, timelineOfObject } from "./damage_notices.ts";
 import { checkTable, fetchManifest, type FetchOptions, fetchSegment } from "./fetched_segment.ts";
 import { listHistory, readHistory, segmentsOfHistory } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
 import { type ArchiveListing, listArchive } from "./inventory.ts";
-import { getMetadata, isMetadataObject } from "./metadata_object.ts";
+import { compareCopies, isNeeded } from "./lost_metadata.ts";
+import { readCopyState } from "./metadata_copies.ts";
+import { copyName, getMetadata, isCopied, isMetadataObject } from "./metadata_object.ts";
 import {
   ArchiveError,
   asCorruption,
+  corrupt,
   type ObjectDamage as Damage,
   type ObjectStore,
 } from "./object_store.ts";
@@ -128,9 +131,16 @@ export async function verifyArchive(
     }
   }
   const metadataDamage: Damage[] = [];
-  if (timeline !== undefined) names.push(`past/${timeline}.json`);
-  await inParallel(names.filter(isMetadataObject), readCountMax, async (name) => {
-    await recordDamage(name, metadataDamage, () => checkMetadata(store, name)).catch(
+  const { present, lost } = await compareCopies(store, {
+    listing,
+    nowMicros: request.clock.wallMicros(),
+    isListed: () => true,
+  });
+  const isSelected = (name: string): boolean =>
+    name.startsWith(prefix) || timelineOfObject(name) === timeline;
+  const metadata = [...present.filter(isMetadataObject), ...lost].filter(isSelected);
+  await inParallel(metadata, readCountMax, async (name) => {
+    await recordDamage(name, metadataDamage, () => checkMetadata(name, request)).catch(
       tolerate(name),
     );
   });
@@ -180,9 +190,7 @@ export async function checkObject(
   const segment = segmentOfObject(name);
   const problems: Damage[] = [];
   if (segment === undefined) {
-    if (isMetadataObject(name)) {
-      await recordDamage(name, problems, () => checkMetadata(store, name));
-    }
+    if (isCopied(name)) await recordDamage(name, problems, () => checkMetadata(name, options));
     return problems.at(0)?.reason;
   }
   const folder = segmentName(segment);
@@ -205,13 +213,31 @@ export async function checkObject(
 }
 
 /**
- * Reads a metadata object. The restore point of a long-term backup also needs a route to its version: nothing else
+ * Reads a metadata object and its copy. The restore point of a long-term backup also needs a route to its version: nothing else
  * shows that the end of that log is missing.
  *
  * @throws {ArchiveError}
  */
-async function checkMetadata(store: ObjectStore, name: string): Promise<void> {
-  const point = await getMetadata<RestorePoint>(store, name);
+async function checkMetadata(
+  name: string,
+  { store, clock }: Pick<VerifyOptions, "store" | "clock">,
+): Promise<void> {
+  if (await isDismissed(store, name)) return;
+  const point = isMetadataObject(name)
+    ? await getMetadata<RestorePoint>(store, name).catch(asCorruption)
+    : undefined;
+  const remedy = `put it back, or ${remedyFor(name)}`;
+  if (point instanceof ArchiveError) {
+    throw new ArchiveError("object_damaged", `${point.message}; ${remedy}`);
+  }
+  const isMissing = point === undefined && await readCopyState(store, name) === "missing";
+  const copy = await readCopyState(store, copyName(name));
+  if (isMissing && copy !== "missing") {
+    const listing = await listArchive(store, `${timelineOfObject(name)}/`);
+    if (!isNeeded(name, { listing, nowMicros: clock.wallMicros() })) return;
+    throw corrupt(name, `it is missing; ${remedy}`);
+  }
+  if (copy === "unreadable") throw corrupt(name, `its copy is corrupt; delete ${copyName(name)}`);
   const keptName = longTermNameOf(name);
   const suffix = `/point/${keptName}`;
   if (point === undefined || keptName === undefined || !name.endsWith(suffix)) return;
@@ -223,6 +249,34 @@ async function checkMetadata(store: ObjectStore, name: string): Promise<void> {
     `the kept backup ${path} cannot be restored: put its missing objects back, or delete it ` +
       "with `ankylo backup expire --drop-timeline`",
   );
+}
+
+/** Tells whether an object is a promotion record without an intact copy that an operator has dismissed. */
+async function isDismissed(store: ObjectStore, name: string): Promise<boolean> {
+  return name.startsWith("promoted/") && name.endsWith(".json") &&
+    await readCopyState(store, name.replace(/json$/, "named")) !== "missing" &&
+    await readCopyState(store, name) === "unreadable" &&
+    !(await readCopyState(store, copyName(name)) instanceof Uint8Array);
+}
+
+/** Returns what an operator can do about a metadata object that the archiver cannot write again. */
+function remedyFor(name: string): string {
+  const [timeline, keptName] = [timelineOfObject(name), longTermNameOf(name)];
+  const drop = (path: string): string => `run \`ankylo backup expire --drop-timeline ${path}\``;
+  if (keptName !== undefined) return drop(`${timeline}/kept/${keptName}`);
+  const record = /^promoted\/(.+)\.json$/.exec(name)?.[1];
+  // Deleting it would lift a fence.
+  if (record !== undefined) {
+    return "make sure that only one cluster accepts writes, and run " +
+      `\`ankylo fencing dismiss --cluster ${record}\``;
+  }
+  if (name.startsWith("past/")) return `restart the timeline's archiver, or ${drop(timeline)}`;
+  if (name.includes("/point/")) {
+    return `run \`ankylo restore-point delete ${name.split("/").at(-1)}\``;
+  }
+  return name.includes("/config/")
+    ? "run `ankylo backup full`, and give up the earlier times with `ankylo backup expire --keep`"
+    : "delete it and its copy";
 }
 
 /** Verifies a backup, and sets or removes its marker. */

@@ -165,6 +165,8 @@ export interface ArchiveContext extends TimelineContext {
   shippingError?(): string | undefined;
   /** Commits the findings of a survey. @throws {ShardError} */
   commitWindow?(record: WindowRecord): Promise<void>;
+  /** Has the current configuration written again, as a new snapshot. */
+  renewConfiguration?(): void;
   /** Called after each survey. */
   onSurvey?(): void;
   /** Ships the log without delay, and resolves once it includes a version. */

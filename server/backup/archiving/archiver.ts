@@ -13,6 +13,7 @@ import {
   type ObjectStore,
   openScratch,
   removeFolder,
+  withCopies,
 } from "../../../storage/mod.ts";
 import {
   archiveOf,
@@ -238,7 +239,7 @@ export class Archiver {
     const store = abortableStore(node.guardUploads(target, this.#mountedStore()), signal);
     return {
       target,
-      ...withRecentUploads(store, clock),
+      ...withRecentUploads(withCopies(store), clock),
       source: sourceTimeline(node.machine.state),
       folder: `${state.past}/`,
       directory: this.#directory,
@@ -338,6 +339,7 @@ function withLogProgress(
     },
     commitWindow: (window) => claim.commit({ window }),
     onSurvey,
+    renewConfiguration: () => shipping.renewConfiguration(),
     archived: (version) => shipping.archived(version),
   };
 }

@@ -208,15 +208,23 @@ export class Archives {
    * is the archiver. @throws {ArchiveError} @throws {ShardError}
    *
    * @param found.untracked Unreadable data that is not tracked by object. It counts until the next verification.
+   * @param found.isPartial Set if the verification has read only one timeline, and so cannot end an earlier threat.
    */
   async findLosses(
     target: string,
-    { damaged, untracked }: Pick<ArchiveNews, "damaged"> & { readonly untracked?: UncoveredDamage },
+    { damaged, untracked, isPartial = false }: Pick<ArchiveNews, "damaged"> & {
+      readonly untracked?: UncoveredDamage;
+      readonly isPartial?: boolean;
+    },
   ): Promise<readonly string[] | undefined> {
     const work = this.#archiverOf(target)?.work;
     if (!work?.policy.isLoaded) return undefined;
     const { claim, surveys, shipping } = work;
-    if (untracked ?? claim.state.damage) await claim.commit({ damage: untracked ?? null });
+    const known = claim.state.damage;
+    const isOutdated = isPartial
+      ? (untracked?.version ?? -1) > (known?.version ?? -1)
+      : Boolean(untracked ?? known);
+    if (isOutdated) await claim.commit({ damage: untracked ?? null });
     const losses = await surveys.findLosses({ damaged, mayBeRepaired: true });
     const { phase, isProtected } = shipping.statistics;
     const { spans, threats } = windowVerdict({

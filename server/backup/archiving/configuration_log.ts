@@ -78,6 +78,13 @@ export class ConfigurationLog {
     this.#queue.push({ version: this.#version, configuration });
   }
 
+  /** Has the next `observe` queue a snapshot in any case, unless one is queued already. */
+  forget(): void {
+    if (this.#queue.length > 0) return;
+    this.#observed = undefined;
+    this.#text = "";
+  }
+
   /** Tells whether a snapshot in (from, to] is queued. */
   has(from: number, to: number): boolean {
     return this.#queue.some(({ version }) => version > from && version <= to);

@@ -20,24 +20,27 @@ import {
 } from "../../../storage/mod.ts";
 import { archivedDeclarations } from "../../../sharding/backup/mod.ts";
 import type { ArchiveContext } from "./archive_context.ts";
+import type { MetadataRepair } from "./metadata_repair.ts";
 
 /** Known damage is read again this often, to notice a repair. */
 const recheckMs = 30_000;
 /** A routine recheck ends after this many objects that are still damaged, which bounds its downloads. */
 const stillDamagedCountMax = 3;
 const suspectCountMax = 4_096;
-const reasonLengthMax = 300;
+const reasonLengthMax = 400;
 
 /** The damage in one archive. */
 export class DamagedObjects {
   readonly #context: ArchiveContext;
+  readonly #metadata: MetadataRepair;
   readonly #suspects = new Map<string, ObjectDamage>();
   #all: readonly ObjectDamage[];
   #recheckedAtMs = -Infinity;
   #isFullRecheckDue = false;
 
   /** @param context Its store must have no observer. */
-  constructor(context: ArchiveContext) {
+  constructor(context: ArchiveContext, metadata: MetadataRepair) {
+    this.#metadata = metadata;
     this.#context = context;
     this.#all = context.state().window?.damaged ?? [];
   }
@@ -78,6 +81,8 @@ export class DamagedObjects {
     const notices = (await readDamageNotices(store, this.#all)).filter(({ name }) => isOwn(name));
     for (const notice of notices) this.suspect(notice);
     const suspects = [...this.#suspects.values()];
+    // A takeover also writes records for the timelines of other clusters.
+    for (const { name } of suspects) if (!isOwn(name)) await this.#metadata.repair(name);
     const damaged = await this.#recheck(this.#all.filter(({ name }) => isOwn(name)));
     let unchecked = suspects.filter(({ name }) => isOwn(name));
     // Suspects that prove intact must not displace the others.
@@ -115,10 +120,11 @@ export class DamagedObjects {
     return damaged;
   }
 
-  /** Returns the damage of an object, if any; undefined if the store or the keys do not let this node read it. */
+  /** Returns the damage of an object that no copy can repair; undefined if the store or the keys do not let this node read it. */
   async #check(name: string): Promise<readonly ObjectDamage[] | undefined> {
     const { store, scratch, clock, signal } = this.#context;
     const options = { store, scratch, clock, signal, checkChanges: archivedDeclarations };
+    await this.#metadata.repair(name);
     try {
       const reason = await isolateInvariants(() => checkObject(name, options));
       return reason === undefined ? [] : [{ name, reason: reason.slice(0, reasonLengthMax) }];

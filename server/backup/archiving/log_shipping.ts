@@ -220,6 +220,12 @@ export class LogShipping {
     this.#configuration.observe({ ...machine.state, backupPolicy: policy.handover }, version);
   }
 
+  /** Queues a snapshot although nothing has changed. */
+  renewConfiguration(): void {
+    this.#configuration.forget();
+    this.observeConfiguration();
+  }
+
   /** Ships without delay, and resolves once a version is archived. @throws {ArchiveError} `not_covered` in a gap. */
   async archived(version: number): Promise<void> {
     const gap = this.#backlog.gaps.find(({ from, to }) => from < version && version < to);

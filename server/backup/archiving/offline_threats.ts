@@ -12,6 +12,7 @@ import {
   readDamageNotices,
   readInventory,
   timelineOf,
+  timelineOfObject,
 } from "../../../storage/mod.ts";
 import { readArchivedPolicy } from "../policy/archived_policy.ts";
 import { defaultPolicy } from "../policy/backup_policy.ts";
@@ -52,7 +53,7 @@ export async function readThreats(
     nowMs,
     timeline,
     lostLog,
-    damaged: damagedObjects.filter(({ name }) => timelines.includes(timelineOf(name))),
+    damaged: damagedObjects.filter(({ name }) => timelines.includes(timelineOfObject(name))),
     hasKeptBackups: inventory.some(({ folder }) => longTermNameOf(folder) !== undefined),
     lifecycleRule: store.lifecycleRule,
   }).concat(isEmpty ? "nothing can be restored, because there is no usable full backup" : []);

@@ -48,6 +48,7 @@ import type { ArchiveContext } from "./archive_context.ts";
 import { staleListingMsMax } from "./coverage.ts";
 import { DamagedObjects } from "./damaged_objects.ts";
 import { lastDrill } from "./drill.ts";
+import { MetadataRepair } from "./metadata_repair.ts";
 import type { BackupSchedule } from "./schedule.ts";
 import {
   findLostLog,
@@ -77,12 +78,15 @@ type Deletion = Omit<DeletionNotice, "reason">;
 
 /** The number of spans whose loss is noticed. Each gap adds one. */
 const expectedCountMax = 64;
+/** A survey lists again after a repair, because the record of a timeline leads to that of its parent. */
+const listingCountMax = 8;
 
 /** The recovery window of one timeline. Surveys must not overlap. */
 export class RecoveryWindow {
   readonly damaged: DamagedObjects;
   readonly #context: ArchiveContext;
   readonly #policy: { readonly schedule: BackupSchedule };
+  readonly #metadata: MetadataRepair;
   readonly #manifests: ManifestCache = new Map();
   /** Listings may omit the last uploads of the previous archiver, which end at this version. */
   #startPosition = Infinity;
@@ -101,7 +105,8 @@ export class RecoveryWindow {
     const { window, past } = context.state();
     this.#context = context;
     this.#policy = policy;
-    this.damaged = new DamagedObjects(context);
+    this.#metadata = new MetadataRepair(context);
+    this.damaged = new DamagedObjects(context, this.#metadata);
     this.#lost = window?.lost ?? [];
     this.#expected = window?.past === past ? window?.expected ?? [] : [];
   }
@@ -152,11 +157,11 @@ export class RecoveryWindow {
     const oldest = windowBase(this.#facts) ?? this.#survey?.backups.find(({ flaw }) => !flaw);
     if (oldest !== undefined) this.#manifests.delete(segmentName(oldest.segment));
     const deletionCount = this.#deletions.length;
-    const listing = await listArchive(store, folder);
+    const { listing, inventory } = await this.#list(store);
     this.#firstSegments = this.#isExactAt(listedAtMs)
       ? []
       : this.#firstSegments ?? listing.segments;
-    const inventory = await this.#readInventory(listing);
+    this.#replaceLostSnapshot(listing);
     const timeline = inventory.find((one) => one.folder === folder);
     const drilled = await this.#lastDrill(store, timeline);
     // A notice is written before its deletion, so it is read after the listing.
@@ -170,14 +175,14 @@ export class RecoveryWindow {
     const spans = timeline?.restorableSpans ?? [];
     const expected = this.#extended(this.#expected, position);
     const lost = uncoveredParts(expected, spans, windowStart(this.#facts));
-    const gaps = [...timeline ? findLostLog(timeline, this.#lastDiscard(listing)) : [], ...lost];
+    const gaps = [...timeline ? this.#findLostLog(timeline, listing) : [], ...lost];
     const lostLog: Span[] = [];
     for (const gap of gaps) {
       if (await this.#isCertain(gap, { listing, atMs, listedAtMs })) lostLog.push(gap);
     }
     this.#lost = lostLog.slice(-expectedCountMax);
     this.#expected = partsSince(unionOf(spans, lost), this.#keptFrom).slice(-expectedCountMax);
-    await this.#markGap(listing, { spans, losses: gaps });
+    await this.#markGaps(listing, { spans, losses: gaps });
     const survey = this.#survey = {
       atMs,
       backups: timeline?.backups ?? [],
@@ -262,6 +267,43 @@ export class RecoveryWindow {
     return spans.with(-1, { from: last.from, to: Math.max(last.to, position) });
   }
 
+  /** Lists the timeline's history, until no further metadata object is repaired. */
+  async #list(
+    store: ArchiveContext["store"],
+  ): Promise<{ listing: ArchiveListing; inventory: readonly TimelineInventory[] }> {
+    for (let count = 1;; count++) {
+      const { rewrittenCount } = this.#metadata;
+      const listing = await listArchive(store, this.#context.folder);
+      for (const name of await this.#metadata.compare(listing)) {
+        this.damaged.suspect({ name, reason: "" });
+      }
+      const inventory = await this.#readInventory(listing);
+      const isCurrent = rewrittenCount === this.#metadata.rewrittenCount;
+      if (isCurrent || count === listingCountMax) return { listing, inventory };
+    }
+  }
+
+  /** Limits the loss of the newest configuration snapshot to the times until now. */
+  #replaceLostSnapshot({ names }: ArchiveListing): void {
+    const damaged = this.damaged.all.map(({ name }) => name);
+    const newest = [...names, ...damaged]
+      .filter((name) => name.startsWith(`${this.#context.folder}config/`)).sort().at(-1);
+    if (newest !== undefined && damaged.includes(newest)) this.#context.renewConfiguration?.();
+  }
+
+  /** Returns the gaps that no discarded backlog explains. An ancestor's archiver has marked its own. */
+  #findLostLog(timeline: TimelineInventory, listing: ArchiveListing): Span[] {
+    const lastDiscard = this.#lastDiscard(listing);
+    const markers = [...listing.names].filter((name) => name.includes("/discarded/"));
+    const isMarked = (gap: Span): boolean =>
+      timeline.history.some(({ folder }) => listing.names.has(gapMarkerName(folder, gap))) ||
+      markers.some((name) => covers([gap], lastDiscardIn([name])));
+    const inherited = findLostLog(timeline, 0).filter((gap) =>
+      gap.from < lastDiscard && gap.to <= this.#context.state().began.at && !isMarked(gap)
+    );
+    return [...inherited, ...findLostLog(timeline, lastDiscard)];
+  }
+
   /** Evaluates a listing, after checking the objects that it or any reader has given reason to doubt. */
   async #readInventory(
     listing: ArchiveListing,
@@ -330,19 +372,25 @@ export class RecoveryWindow {
     await store.put(discardMarkerName(folder, version), new Uint8Array()).catch(ignoreArchiveError);
   }
 
-  /** Lets a verification tell the gap of the last discarded backlog from a loss, once a backup has closed it. */
-  async #markGap(
+  /**
+   * Lets a verification tell the gaps of discarded backlogs from losses, once backups have closed them. Release 0.6.0
+   * records only the last discard, so every earlier gap that the verdict excuses is marked too.
+   */
+  async #markGaps(
     listing: ArchiveListing,
     { spans, losses }: Readonly<Record<"spans" | "losses", readonly Span[]>>,
   ): Promise<void> {
     const { store, folder } = this.#context;
     const version = this.#lastDiscard(listing);
     const log = listing.segments.filter((one) => one.folder === folder && one.job === undefined);
-    const gap = gapsOf(log, spans).find(({ from, to }) => from < version && version <= to);
-    if (gap === undefined || !covers(spans, gap.to)) return;
-    if (losses.some(({ from, to }) => from <= gap.to && gap.from <= to)) return;
-    const name = gapMarkerName(folder, gap);
-    if (!listing.names.has(name)) await store.put(name, new Uint8Array()).catch(ignoreArchiveError);
+    const since = Math.min(version, windowStart(this.#facts));
+    for (const gap of gapsOf(log, spans)) {
+      if (gap.from >= version || gap.to < since || !covers(spans, gap.to)) continue;
+      if (losses.some(({ from, to }) => from <= gap.to && gap.from <= to)) continue;
+      const name = gapMarkerName(folder, gap);
+      if (listing.names.has(name)) continue;
+      await store.put(name, new Uint8Array()).catch(ignoreArchiveError);
+    }
   }
 
   /** Commits the findings if they have changed. Returns false if that has failed. */

@@ -242,7 +242,7 @@ function drillText({ isPassed, time, rpoMs, rtoMs, keyCount }: Result): string {
 }
 
 function verifyText(result: Result): string {
-  const { problems, gaps, lastGood } = result as Result & Findings;
+  const { problems, gaps, lastGood, repaired = [] } = result as Result & Findings;
   const keys = result.keyIds as readonly string[];
   const foreignText = " (in a timeline of another cluster)";
   const isHarmless = verificationFailure(result) === undefined && problems.length + gaps.length > 0;
@@ -253,6 +253,7 @@ function verifyText(result: Result): string {
       `  ${name}: ${reason}${isCovered ? "; recoverable from other objects" : ""}` +
       (isForeign ? foreignText : "")
     ),
+    ...repaired.map((name) => `repaired ${name} or its copy, which was corrupt or missing`),
     // A piece that is gone is in no listing: only its gap tells of it.
     ...gaps.map(({ from, to, isDiscarded, isExpired, isForeign }) =>
       `the log has a gap: ${shownTime(from)} to ${shownTime(to)} cannot be restored` +

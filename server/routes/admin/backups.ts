@@ -15,6 +15,7 @@ import {
   putRestorePoint,
   ShardError,
   timelinesOf,
+  withCopies,
 } from "../../node/mod.ts";
 import {
   archiveTasks,
@@ -171,8 +172,8 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
                 recordLoss: (reason) => archives.recordDeletion(`${archive.target}: ${reason}`),
                 cluster: {
                   timelines: timelinesOf(archive),
-                  findLosses: (untracked) =>
-                    archives.findLosses(archive.target, { damaged, untracked })
+                  findLosses: (untracked, isPartial) =>
+                    archives.findLosses(archive.target, { damaged, untracked, isPartial })
                       .catch(ignore(ShardError)).catch(ignoreArchiveError),
                 },
               };
@@ -255,7 +256,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
           if (after?.gapCount !== before.gapCount || after.state.past !== archive.past) {
             throw refused("log archiving was interrupted; try again");
           }
-          await putRestorePoint(store, folder, { name, version });
+          await putRestorePoint(withCopies(store), folder, { name, version });
           return exchange.answerObject({ name, time: timeText(version) });
         }),
     }),

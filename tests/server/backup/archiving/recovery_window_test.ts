@@ -17,7 +17,7 @@ import {
   requestSurvey,
   uncoveredParts,
 } from "../../../../storage/mod.ts";
-import { versionName } from "../../../../storage/archive/segment.ts";
+import { parseVersionName, versionName } from "../../../../storage/archive/segment.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
@@ -536,4 +536,29 @@ Deno.test("a notice that the node may not read does not stop backups", async () 
       (await namesIn(store, /verified$/)).length === (await namesIn(store, /manifest/)).length;
     deepEqual([one.verdict.state, one.failing, isVerified], ["restorable", [], true], call);
   }
+});
+
+Deno.test("every gap that release 0.6.0 has discarded passes verify --from", async () => {
+  await using one = await BackedUp.open();
+  const { cluster, cluster: { store, world: { scheduler } } } = one;
+  const dropped: string[] = [];
+  for (const _ of [1, 2]) {
+    await one.write();
+    dropped.push(...(await namesIn(store, /\/log\//)).slice(-2, -1));
+    await one.run("full");
+  }
+  await one.write();
+  // That release records the last discard, and neither markers nor a window.
+  const { past, epoch } = cluster.state();
+  const discardedThrough = parseVersionName(dropped[1].split("/")[2].split("-")[0]);
+  const window = { past, expected: [], lost: [], damaged: [], threats: [] };
+  const set = { window, discardedThrough };
+  const command = { kind: "archive", change: { target, epoch, past, set } } as const;
+  const control = one.node.cluster as ClusterControl;
+  ok((await scheduler.until(control.propose(command, cluster.member().soon))).isDone);
+  const image = cluster.kill("a");
+  await damage(store, dropped, "delete");
+  await cluster.start([["a", image]]);
+  await cluster.run(150_000);
+  deepEqual(await one.verify(), [2, false, 2, false, "restorable"]);
 });

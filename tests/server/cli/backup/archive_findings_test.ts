@@ -98,6 +98,32 @@ Deno.test("a kept backup that lacks a log segment is a threat until it is repair
   });
 });
 
+Deno.test("backup verify repairs lost metadata, also without a cluster", async () => {
+  await withFolder(async (archive) => {
+    const lose = (): string[] => {
+      const paths = filesIn(archive).filter((path) => /\/(config|point)\//.test(path));
+      for (const path of paths) Deno.removeSync(path);
+      return paths;
+    };
+    const check = async (run: RunVerb, options: string[]): Promise<void> => {
+      const paths = lose();
+      ok(paths.length >= 4);
+      const { exitCode, stdout } = await run(["backup", "verify", ...options]);
+      equal(exitCode, 0);
+      match(stdout, /repaired \S+kept\/old\/point\/old/);
+      deepEqual(paths.filter((path) => !filesIn(archive).includes(path)), []);
+    };
+    await withNode(async (run) => {
+      await backUp(run);
+      await run(["backup", "keep", "old"]);
+      await run(["restore-point", "create", "before"]);
+      await check(run, []);
+      equal((await run(["status", "--strict"])).exitCode, 0);
+    }, { archive });
+    await check(cli, ["--from", archive]);
+  });
+});
+
 Deno.test("damage in a shared archive fails only the cluster whose timeline has it", async () => {
   const folder = await Deno.makeTempDir({ prefix: "ankylo_findings_" });
   const [archive, dataDir] = [`${folder}/archive`, `${folder}/second`];
