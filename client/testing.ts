@@ -130,7 +130,8 @@ function defaultCommand(): string[] {
   const [packaged, source] = [pathOf("../../bin/ankylo"), pathOf("../server/main.ts")];
   if (existsSync(source)) {
     const deno = process.versions.deno ? process.execPath : "deno";
-    return [deno, "run", "--quiet", "--allow-all", "--no-check", source];
+    const flags = "--v8-flags=--max-semi-space-size=8,--expose-gc --no-prompt".split(" ");
+    return [deno, "run", ...flags, "--quiet", "--allow-all", "--no-check", source];
   }
   if (!existsSync(packaged)) return ["ankylo"];
   // Under Yarn Plug'n'Play, only Node can find the Deno runtime.

@@ -5,6 +5,7 @@
  */
 import { cpSync } from "node:fs";
 import { dirname } from "node:path";
+import { runtimeFlags } from "../../server/config/runtime_flags.ts";
 import { type Programs, ReleaseError } from "./programs.ts";
 
 const manifest = JSON.parse(Deno.readTextFileSync(source("../package.json")));
@@ -102,8 +103,7 @@ export async function checkDebian(programs: Programs, path: string): Promise<voi
 
 /** Returns the checkout's unit with the paths of the package. Its permissions and its sandbox stay the same. */
 export function packagedUnit(): string {
-  // The bundle has no deno.json, which enables these in a checkout.
-  const flags = Deno.readTextFileSync(source("npm/ankylo")).match(/--unstable-[\w-]+/g) ?? [];
+  const main = `${home}/lib/main.mjs`;
   return Deno.readTextFileSync(source("systemd/ankylo.service"))
     .replace(/^.*?(?=# Put settings)/s, "")
     .replace("StateDirectory=", "CacheDirectory=ankylo\n$&")
@@ -111,10 +111,8 @@ export function packagedUnit(): string {
     .replace(/(,\/opt\/ankylo\/[\w.]+)+/, `,${home}/lib`)
     .replaceAll(/\/opt\/ankylo(\/deploy)?/g, home)
     .replace("/usr/local/bin/deno", denoPath)
-    .replace(
-      "server/main.ts",
-      `--no-config --no-lock ${flags.join(" ")} \\\n  ${home}/lib/main.mjs`,
-    );
+    .replace(runtimeFlags("server/main.ts").join(" "), runtimeFlags(main).join(" "))
+    .replace("server/main.ts", `--unstable-lazy-dynamic-imports ${main}`);
 }
 
 function source(path: string): URL {

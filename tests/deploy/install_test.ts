@@ -16,6 +16,7 @@ import { RunningProcess } from "../support/running_process.ts";
 import { isSweep, isWholeRun } from "../support/share.ts";
 import { useCommonJs, useJest } from "./runtimes/common_js.ts";
 import { useWorkerd } from "./runtimes/workerd.ts";
+import { useLocalCluster } from "./packaged_cluster.ts";
 import { pasteExamples } from "./pasted_examples.ts";
 import { freePorts } from "../support/free_ports.ts";
 
@@ -123,6 +124,7 @@ Deno.test("an installation from a Git URL builds once", { ignore: !isWholeRun },
     ]);
     Deno.removeSync(source, { recursive: true });
     await useCommand(cwd);
+    await useLocalCluster(cwd);
   } finally {
     Deno.removeSync(home, { recursive: true });
   }

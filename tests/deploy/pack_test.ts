@@ -47,11 +47,9 @@ Deno.test("package.json has the version and entry points of deno.json, and the g
 });
 
 Deno.test("an installed ankylo has the permissions of the task", () => {
-  const flagsOf = (text: string) => text.match(/--(allow|v8|unstable-lazy)-\S+/g);
+  const flagsOf = (text: string) => text.match(/--(allow|unstable-lazy)-\S+/g)?.sort();
   const script = Deno.readTextFileSync(new URL("../../deploy/npm/ankylo", import.meta.url));
   deepEqual(flagsOf(script), flagsOf(project.tasks.ankylo));
-  // It runs without deno.json.
-  equal(script.includes("--unstable-no-legacy-abort"), true);
 });
 
 Deno.test("an installed ankylo gives only a node the allocator's thresholds", () =>
@@ -63,7 +61,8 @@ Deno.test("an installed ankylo gives only a node the allocator's thresholds", ()
     write("deno", "#!/bin/sh\necho $MALLOC_MMAP_THRESHOLD_ $MALLOC_TRIM_THRESHOLD_\n");
     const launcher = Deno.readTextFileSync("deploy/with_cgroup_limits.sh");
     write("lib/with_cgroup_limits.sh", launcher.replace(/^limits=$/m, `limits=${2 ** 28}`));
-    for (const [command, expected] of [["serve", "131072 262144\n"], ["get", "\n"]]) {
+    const tuned = "131072 262144\n";
+    for (const [command, expected] of [["serve", tuned], ["cluster", tuned], ["get", "\n"]]) {
       const { stdout } = await new Deno.Command("/bin/sh", {
         args: [`${folder}/bin/ankylo`, command],
         clearEnv: true,

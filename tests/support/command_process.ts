@@ -4,13 +4,15 @@
  * @module
  */
 import { fileURLToPath } from "node:url";
+import { runtimeFlags } from "../../server/config/runtime_flags.ts";
+
 const main = fileURLToPath(new URL("../../server/main.ts", import.meta.url));
 
 /**
  * The V8 flags of all supplied launchers. The code cache holds each module for one set of V8 flags, so a
  * process with other flags compiles the program again, and so does the one after it.
  */
-export const launcherFlags = "--v8-flags=--max-semi-space-size=8,--expose-gc";
+export const [launcherFlags] = runtimeFlags(main);
 
 /** As in `deno task ankylo`: a command loads only the modules that it uses. */
 export const commandFlags: readonly string[] = [launcherFlags, "--unstable-lazy-dynamic-imports"];

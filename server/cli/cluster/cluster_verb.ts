@@ -16,6 +16,7 @@ import type { LocalSetup } from "../setup/local_cluster.ts";
 import { shellWord } from "../support/output.ts";
 import { onSignals } from "../support/signals.ts";
 import { wholeNumber, withExamples } from "../support/verb_options.ts";
+import { runtimeFlags } from "../../config/runtime_flags.ts";
 import { settingBounds, settingDefault } from "../../config/settings.ts";
 import { defaultPort } from "../../config/values.ts";
 
@@ -140,14 +141,7 @@ function startNode(
   );
   const child = new Deno.Command(Deno.execPath(), {
     args: [
-      ...[
-        "run",
-        "--v8-flags=--max-semi-space-size=8,--expose-gc",
-        "-A",
-        "--no-prompt",
-        main,
-        "serve",
-      ],
+      ...["run", ...runtimeFlags(main), "-A", main, "serve"],
       ...["--name", name, "--listen", `127.0.0.1:${port}`, "--log-level", "warn"],
       ...["--data-dir", `${givenPath(io, options.dataDir)}/${name}`],
       ...(setup ? ["--config", setup.configPaths[index]] : ["--cluster", peers.join(",")]),

@@ -26,6 +26,7 @@ import {
   type Setting,
 } from "../../config/config.ts";
 import { environmentNameOf, flagOf } from "../../config/field.ts";
+import { runtimeFlags } from "../../config/runtime_flags.ts";
 import { isLoopback } from "../../config/values.ts";
 import { hasProxy, proxyVariables } from "../../wire/proxy.ts";
 
@@ -94,13 +95,10 @@ export function narrowestCommand(
   const buckets = places.flatMap(({ address }) => address ?? []);
   const { addresses, note } = peersOf(config);
   const words = [
-    // The package brings its own Deno, and has no deno.json.
-    ...isPacked
-      ? [Deno.execPath(), "run", "--no-config", "--no-lock", "--unstable-no-legacy-abort"]
-      : ["deno", "run"],
-    ...isPacked && hasFronts ? ["--unstable-net"] : [],
-    "--v8-flags=--max-semi-space-size=8,--expose-gc",
-    "--no-prompt",
+    // The package brings its own Deno.
+    isPacked ? Deno.execPath() : "deno",
+    "run",
+    ...runtimeFlags(main),
     addresses === undefined
       ? "--allow-net"
       : allow("net", [...addresses, ...buckets, ...chain?.net ?? []]),
