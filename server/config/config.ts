@@ -183,6 +183,14 @@ export function readConfig(sources: ConfigSources): ServerConfig {
   return config;
 }
 
+/** Parses some flags of a node, without the checks that need its whole configuration. @throws {ConfigError} */
+export function parseFlags(sources: Pick<ConfigSources, "flags" | "resolvePath">): ServerConfig {
+  refuseUnknown(sources.flags ?? {}, () => "flags");
+  return new ServerConfig(
+    new Map(configFields.map((field) => [field.name, readField(field, sources, {})])),
+  );
+}
+
 /** Returns a value as text that a configuration file can have. */
 export function formatValue(field: ConfigField, value: ConfigValue | undefined): string {
   if (value === undefined) return "";
@@ -262,7 +270,7 @@ export function parseConfigFile(
 }
 
 /** Returns `dataDir` for `data-dir` or `DATA_DIR`. An unknown name is unchanged. */
-function settingName(given: string): string {
+export function settingName(given: string): string {
   const letters = given.replaceAll(/[-_]/g, "").toLowerCase();
   const names = [...configFields, ...removedSettings].map(({ name }) => name);
   return names.find((name) => name.toLowerCase() === letters) ?? given;

@@ -175,6 +175,11 @@ function peerAt(
         throw new SwitchoverError("unreachable", message, { cause });
       }
       if (!(cause instanceof CliError)) throw cause;
+      if (cause.message.includes("UnknownIssuer")) {
+        const flag = title === "standby" ? "--to-tls-ca" : "--tls-ca";
+        const message = `The ${title}'s certificate is not trusted: provide its CA with ${flag}`;
+        throw new SwitchoverError("untrusted_certificate", message, { cause });
+      }
       const problem = cause.cause as { status?: number; reason?: string } | undefined;
       const { status, reason = cause.code } = problem?.status === undefined ? {} : problem;
       // Every supported release has both routes.

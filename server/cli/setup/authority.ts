@@ -25,6 +25,13 @@ export async function createAuthority(directory: string, nowMs: number): Promise
   writeFile(path, await issueAuthorityCertificate(readKey(directory), nowMs));
 }
 
+/** Installs the CA of another cluster, so that clients need only one. It completes an interrupted run. */
+export function adoptAuthority(directory: string, { key, certificate }: Authority): void {
+  Deno.mkdirSync(join(directory, "ca"), { recursive: true, mode: 0o700 });
+  writeFile(authorityKeyPath(directory), key);
+  writeFile(join(directory, "ca.pem"), certificate);
+}
+
 /** Reads the CA. @throws {CliError} `ca_key_missing` or `invalid_setup`. */
 export function readAuthority(directory: string, nowMs: number): Authority {
   const key = readKey(directory);

@@ -3,23 +3,25 @@
  *
  * @module
  */
-import { splitUrls } from "../../config/archive_url.ts";
-import { readConfig } from "../../config/config.ts";
-import { formatHostPort, type HostPort, isLoopback } from "../../config/values.ts";
+import { parseFlags } from "../../config/config.ts";
+import { formatHostPort, isLoopback } from "../../config/values.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { usageError } from "../support/cli_error.ts";
 import { type OutputForm, printJson } from "../support/output.ts";
 import { apiUrl, canonicalHost, parseNodeAddress } from "./addresses.ts";
 import { authorityKeyPath } from "./authority.ts";
 import { generateCluster } from "./generate.ts";
-import { type NodeSetup, settingsFile } from "./node_settings.ts";
+import { readGivenSettings, type SettingOptions } from "./given_settings.ts";
+import { archivesOf, environmentFile, type NodeSetup, settingsFile } from "./node_settings.ts";
 import { type SetupPlan, warningsOf } from "./plan.ts";
 import { stepsText } from "./steps.ts";
 
 /** The options of `ankylo gen cluster`. */
-export interface GenClusterOptions {
+export interface GenClusterOptions extends SettingOptions {
   readonly dir: string;
-  readonly archive?: string;
+  /** A comma-separated list. */
+  readonly zone?: string;
+  readonly primary?: string;
   readonly san?: readonly string[];
   readonly output: OutputForm;
 }
@@ -33,9 +35,15 @@ export async function runGenCluster(
   if (options.dir === "") throw usageError("--dir must not be empty");
   const directory = givenPath(io, options.dir);
   const addresses = hosts.map(parseNodeAddress);
-  const archive = await checkedArchive(io, { addresses, archive: options.archive });
-  const sharedHosts = options.san?.map(parseSharedHost);
-  const plan = await generateCluster({ directory, addresses, archive, sharedHosts }, Date.now());
+  const isLocal = addresses.every(({ host }) => isLoopback(host));
+  const plan = await generateCluster({
+    directory,
+    addresses,
+    zones: options.zone === undefined ? undefined : parseZones(options.zone, hosts.length),
+    given: await readGivenSettings(io, options, { isLocal }),
+    primaryDirectory: options.primary === undefined ? undefined : givenPath(io, options.primary),
+    sharedHosts: options.san?.map(parseSharedHost),
+  }, Date.now());
   for (const warning of warningsOf(plan)) io.writeError(`warning: ${warning}\n`);
   const nodes = [...plan.existing, ...plan.created].map((node) => ({
     name: node.name,
@@ -53,6 +61,17 @@ export async function runGenCluster(
     stepsText(plan, program),
   ].join("\n");
   await (options.output === "json" ? printJson(io, { directory, nodes, text }) : io.write(text));
+}
+
+/** Returns the zone of each host. */
+function parseZones(list: string, hostCount: number): string[] {
+  const zones = list.split(",").map((zone) => {
+    if (zone.trim() === "") throw usageError("--zone must not have an empty zone");
+    return parseFlags({ flags: { zone: zone.trim() } }).word("zone");
+  });
+  if (zones.length === 1) return new Array(hostCount).fill(zones[0]);
+  if (zones.length === hostCount) return zones;
+  throw usageError(`--zone lists ${zones.length} zones: give one for each host, or one for all`);
 }
 
 function parseSharedHost(text: string): string {
@@ -79,14 +98,14 @@ function notesOf({ directory, existing, created }: SetupPlan): string[] {
       `If that node is down, set "join" in their ${settingsFile} to another member.`,
     );
   }
-  const archives = splitUrls(created[0].config.text("archive"));
+  const archives = archivesOf(created[0]);
   if (archives.length === 0) {
-    notes.push(`There will be no backups unless you set "archive" in each ${settingsFile}.`);
+    notes.push("There will be no backups, because there is no --archive.");
   }
   if (archives.some((url) => url.startsWith("s3:"))) {
     notes.push(
       "The archive needs an AWS role, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
-      'For the Debian package, add these variables to each node\'s file "environment" now.',
+      `The nodes get their variables from their file "${environmentFile}", which --env fills.`,
     );
   }
   if (isLoopback(created[0].api.host)) return notes;
@@ -100,23 +119,4 @@ function notesOf({ directory, existing, created }: SetupPlan): string[] {
     [...new Set(created.map((node) => node[kind].port))].join(", ");
   notes.push(`Open port ${ports("api")} to clients, and port ${ports("peer")} between the nodes.`);
   return notes;
-}
-
-/** Normalizes `--archive`, and checks it as a node would. The archive is not contacted. */
-async function checkedArchive(
-  io: CliIo,
-  { addresses, archive }: { readonly addresses: readonly HostPort[]; readonly archive?: string },
-): Promise<string | undefined> {
-  if (archive === undefined) return undefined;
-  const resolvePath = (path: string): string => {
-    if (addresses.every(({ host }) => isLoopback(host))) return givenPath(io, path);
-    throw usageError(`Cannot use --archive ${path} on other machines: give an absolute path`);
-  };
-  const config = readConfig({ flags: { archive }, resolvePath });
-  const { checkSchedules, readArchives } = await import("../../config/archive_settings.ts");
-  const { openStore } = await import("../../archive/open_store.ts");
-  checkSchedules(config, Date.now());
-  // This machine's AWS variables say nothing about those of the nodes.
-  for (const { url } of readArchives(config)) openStore(url, { environment: () => undefined });
-  return config.text("archive");
 }

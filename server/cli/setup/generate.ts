@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -15,7 +16,7 @@ import { isSetting } from "../../config/settings.ts";
 import { readTextFile } from "../../config/text_file.ts";
 import { shellWord } from "../support/output.ts";
 import { apiUrl } from "./addresses.ts";
-import { createAuthority, readAuthority, recordIssued } from "./authority.ts";
+import { adoptAuthority, createAuthority, readAuthority, recordIssued } from "./authority.ts";
 import {
   type Authority,
   certifiedHosts,
@@ -24,7 +25,15 @@ import {
   parseKey,
 } from "./certificates.ts";
 import { type Files, readPem, unusable, writeDirectory, writeFile } from "./files.ts";
-import { type NodeSetup, settingsFile, sharedSettings } from "./node_settings.ts";
+import { type GivenSettings, nothingGiven } from "./given_settings.ts";
+import {
+  environmentFile,
+  type NodeSetup,
+  type Settings,
+  settingsFile,
+  sharedSettings,
+  standbySettings,
+} from "./node_settings.ts";
 import { planSetup, type SetupPlan, type SetupRequest } from "./plan.ts";
 import { clientFile, installationText, serviceDirectory, stepsFile } from "./steps.ts";
 
@@ -44,7 +53,7 @@ const lockFile = ".ankylo-lock";
 
 /** Creates the nodes at new addresses, and renews the certificates of those at known ones. */
 export async function generateCluster(request: SetupRequest, nowMs: number): Promise<SetupPlan> {
-  const { directory, sharedHosts = [] } = request;
+  const { directory, sharedHosts = [], given = nothingGiven } = request;
   // Invalid arguments must not leave a directory behind.
   if (planSetup(request).existing.length === 0) prepareDirectory(directory);
   using lock = Deno.openSync(join(directory, lockFile), { create: true, write: true, mode: 0o600 });
@@ -53,10 +62,11 @@ export async function generateCluster(request: SetupRequest, nowMs: number): Pro
   const { existing, renewed, created } = plan;
   if (existing.length === 0) {
     writeFile(join(directory, ".gitignore"), "*\n");
-    await createAuthority(directory, nowMs);
+    if (plan.primary === undefined) await createAuthority(directory, nowMs);
+    else adoptAuthority(directory, readAuthority(dirname(plan.primary[0].directory), nowMs));
   }
   const issuer = { authority: readAuthority(directory, nowMs), nowMs, sharedHosts };
-  const shared = existing.length === 0 ? newFiles(issuer.authority) : inheritedFiles(plan, issuer);
+  const shared = created.length === 0 ? {} : withGiven(baseFiles(plan, issuer), given);
   const certified: CertifiedNode[] = [];
   for (const node of renewed) certified.push(await certify(node, issuer));
   for (const node of created) {
@@ -93,21 +103,38 @@ function prepareDirectory(directory: string): void {
   }
 }
 
+/** Returns the files of a new node, apart from its settings, its certificate and what the options add. */
+function baseFiles({ existing, primary }: SetupPlan, { authority }: Issuer): Files {
+  if (existing.length > 0) return inheritedFiles(existing, sharedSettings(existing[0]), authority);
+  return {
+    ...newFiles(authority),
+    ...primary && inheritedFiles(primary, standbySettings(primary[0]), authority),
+  };
+}
+
+function withGiven(base: Files, { files, variables }: GivenSettings): Files {
+  if (variables.length === 0) return { ...base, ...files };
+  // The last assignment of a variable counts.
+  const lines = [Buffer.from(base[environmentFile]).toString().trimEnd(), ...variables];
+  return { ...base, ...files, [environmentFile]: `${lines.join("\n")}\n` };
+}
+
 function newFiles(authority: Authority): Files {
   return {
     "ca.pem": authority.certificate,
     "tokens": `admin:${randomBytes(32).toString("hex")}\n`,
     "secret": `${randomBytes(32).toString("hex")}\n`,
-    "environment": `ANKYLO_CONFIG=${serviceDirectory}/${settingsFile}\n`,
+    [environmentFile]: `ANKYLO_CONFIG=${serviceDirectory}/${settingsFile}\n`,
   };
 }
 
-/** Returns the files that new nodes take from the first node: those that its shared settings name. */
-function inheritedFiles({ existing, created }: SetupPlan, { authority }: Issuer): Files {
-  if (created.length === 0) return {};
-  const [first, ...others] = existing;
+/** Returns the files of the first node that some of its settings name, and its variables. */
+function inheritedFiles(
+  [first, ...others]: readonly NodeSetup[],
+  settings: Settings,
+  authority: Authority,
+): Files {
   checkTrust(first, authority);
-  const settings = sharedSettings(first);
   const paths = first.config.settings
     .filter((setting) => isPath(setting) && setting.field.name in settings)
     .filter(({ field, value }) =>
@@ -116,7 +143,7 @@ function inheritedFiles({ existing, created }: SetupPlan, { authority }: Issuer)
     .map(({ value }) => String(value))
     .filter((path) => path.startsWith(`${first.directory}/`));
   const files: Record<string, Uint8Array> = {};
-  for (const path of [...paths, join(first.directory, "environment")]) {
+  for (const path of [...paths, join(first.directory, environmentFile)]) {
     if (!existsSync(path)) throw unusable(path, "it is missing; copy it back from the node");
     if (dirname(path) !== first.directory) {
       throw unusable(path, `move it to ${first.directory}, because only those files are installed`);

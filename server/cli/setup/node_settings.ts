@@ -6,6 +6,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { isIP } from "node:net";
 import { join } from "node:path";
+import { splitUrls } from "../../config/archive_url.ts";
 import {
   configDirectoryPrefix,
   parseConfigFile,
@@ -37,6 +38,9 @@ export interface NodeSetup {
 
 /** The name of a node's configuration file. */
 export const settingsFile = "ankylo.json";
+
+/** The name of the file with the variables of a node's process. */
+export const environmentFile = "environment";
 
 /** The settings that name a node's own certificate and key. */
 export const certificateSettings: Settings = {
@@ -72,6 +76,13 @@ const identitySettings: readonly SettingName[] = [
   "peerAdvertise",
   "cluster",
   "join",
+];
+
+/** The settings that only the generator may choose. */
+export const generatedSettings: readonly string[] = [
+  ...identitySettings,
+  ...Object.keys({ ...certificateSettings, ...secretSettings }),
+  ...["accessToken", "previousClusterSecretFile"] satisfies SettingName[],
 ];
 
 /** Returns the nodes of a generated cluster, in the order of their numbers. */
@@ -123,6 +134,22 @@ export function addressSettings(api: HostPort): Settings {
 export function sharedSettings({ settings }: NodeSetup): Settings {
   const own = [...identitySettings, ...individualSettings, ...Object.keys(certificateSettings)];
   return Object.fromEntries(Object.entries(settings).filter(([name]) => !own.includes(name)));
+}
+
+/** Returns the settings that a standby takes from a node of its primary. It has its own cluster secret and role. */
+export function standbySettings(primary: NodeSetup): Settings {
+  const {
+    clusterSecretFile: _secret,
+    previousClusterSecretFile: _previous,
+    delay: _delay,
+    ...rest
+  } = sharedSettings(primary);
+  return rest;
+}
+
+/** Returns the URLs of the archives that a node writes or follows. */
+export function archivesOf({ config }: NodeSetup): string[] {
+  return [...splitUrls(config.text("archive")), ...splitUrls(config.text("follow"))];
 }
 
 /** Returns the address in a setting, unless it is unset or stands for all interfaces. */

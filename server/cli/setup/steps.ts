@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { isLoopback } from "../../config/values.ts";
 import { shellWord } from "../support/output.ts";
 import { apiUrl } from "./addresses.ts";
-import { type NodeSetup, settingsFile } from "./node_settings.ts";
+import { archivesOf, environmentFile, type NodeSetup, settingsFile } from "./node_settings.ts";
 import type { SetupPlan } from "./plan.ts";
 
 /** Where the systemd unit reads its settings. */
@@ -41,36 +41,36 @@ function installation(plan: SetupPlan, program: string): string[] {
         created.map((node) => serve(node, { directory: node.directory, program })),
       ),
     ]
-    : [
-      step("Copy each node's files to its machine:", created.map((node) => copy(node, "*"))),
-      start(plan),
-    ];
+    : [copyAndStart(plan)];
   const wait = 'curl -fs --retry 60 --retry-delay 1 --retry-all-errors --cacert "$ANKYLO_TLS_CA"';
   const probes = created.map(({ api }) => shellWord(`${apiUrl(api)}/readyz`));
-  steps.push(step("Wait until they are ready, and connect:", [
+  const checks = [
+    ...archivesOf(created[0]).length > 0 ? [`${program} archive check`] : [],
+    `${program} status`,
+  ];
+  steps.push(step("Wait until they are ready, connect, and check the cluster:", [
     `. ${shellWord(join(directory, clientFile))}`,
-    `${wait} ${probes.join(" ")} > /dev/null`,
-    `${program} members`,
+    // If a node is not ready, the checks name the cause.
+    `${wait} ${probes.join(" ")} > /dev/null; ${checks.join(" && ")}`,
   ]));
   return steps.map((text, index) => `${index + 1}. ${text}`);
 }
 
-function start(plan: SetupPlan): string {
+function copyAndStart(plan: SetupPlan): string {
+  // The tutorial installs the command there, and ssh does not run the profile that adds it.
+  const path = 'PATH="$HOME/.local/bin:$PATH"';
   const asUser = plan.created.map((node) => {
-    // The tutorial installs the command there, and ssh does not run the profile that adds it.
-    const path = 'PATH="$HOME/.local/bin:$PATH"';
-    return ssh(
-      node,
-      `${path} ${serve(node, { directory: remoteDirectory(node), program: "ankylo" })}`,
-      "-n",
-    );
+    const start = serve(node, { directory: remoteDirectory(node), program: "ankylo" });
+    return `${copy(node, "*")} && ${ssh(node, `${path}; ${start}`, "-n")}`;
   });
-  if (sharesMachines(plan)) return step("Start the nodes:", asUser);
+  if (sharesMachines(plan)) return step("Copy and start the nodes:", asUser);
   const asService = plan.created.map((node) =>
-    install(node, { files: "*", flags: "-b -m 640", action: "enable --now" })
+    `${copy(node, "*")} && ${
+      install(node, { files: "*", flags: "-b -m 640", action: "enable --now" })
+    }`
   );
   return [
-    step("Start the nodes. With the Debian package:", asService),
+    step("Copy and start the nodes. With the Debian package:", asService),
     step("Or with the npm package, which needs no root, but does not start at boot:", asUser),
   ].join("\n");
 }
@@ -124,10 +124,16 @@ function serve(
   { settings }: NodeSetup,
   { directory, program }: Readonly<Record<"directory" | "program", string>>,
 ): string {
-  const [config, data, log] = [`/${settingsFile}`, "-data", ".log"]
+  const [config, variables, data, log] = [
+    `/${settingsFile}`,
+    `/${environmentFile}`,
+    "-data",
+    ".log",
+  ]
     .map((suffix) => shellWord(directory + suffix));
   const dataFlag = "dataDir" in settings ? "" : ` --data-dir ${data}`;
-  return `nohup ${program} serve --config ${config}${dataFlag} >> ${log} 2>&1 &`;
+  const command = `exec nohup ${program} serve --config ${config}${dataFlag}`;
+  return `(set -a; . ${variables}; ${command}) >> ${log} 2>&1 &`;
 }
 
 function ssh({ peer }: NodeSetup, command: string, flag: "-n" | "-t"): string {

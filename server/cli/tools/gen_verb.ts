@@ -103,17 +103,36 @@ function defineGenCluster(command: Command, io: CliIo): void {
     .option(
       "--archive <url>",
       "destination for backups: file:///PATH or s3://BUCKET/PREFIX; repeatable",
-      (url: string, earlier?: string) => earlier === undefined ? url : `${earlier},${url}`,
+      joined,
+    )
+    .option("--zone <zones>", "zone of each host, or one for all; comma-separated", joined)
+    .option(
+      "--set <name=value>",
+      "any other setting of the nodes; a file that it names is copied to them; repeatable",
+      collected,
+    )
+    .option(
+      "--env <name>",
+      "give the nodes this variable of your shell, such as AWS_ACCESS_KEY_ID; repeatable",
+      collected,
+    )
+    .option("--follow <url>", "create a standby of this archive")
+    .option(
+      "--primary <dir>",
+      "create a standby of the cluster that was generated there, with its CA, root token, keys " +
+        "and settings",
     )
     .option(
       "--san <host>",
       "further name or IP address for the certificates, such as a load balancer's; repeatable",
-      (host: string, earlier: string[] = []) => [...earlier, host],
+      collected,
     )
     .option("--dir <dir>", "directory for the cluster's files", "./ankylo-cluster");
   withExamples(withOutput(command), [
     "gen cluster db1.example db2.example db3.example --archive s3://bucket/shop",
+    "gen cluster db1.example db2.example db3.example --zone a,b,c --set retention=1h",
     "gen cluster db4.example",
+    "gen cluster dr1.example --primary ankylo-cluster --dir ankylo-standby",
     "gen cluster 127.0.0.1:4512 127.0.0.1:4522 127.0.0.1:4532 --dir trial",
   ]).action(async (hosts: string[], options: GenClusterOptions) => {
     const { runGenCluster } = await import("../setup/gen_cluster_run.ts");
@@ -180,6 +199,14 @@ async function readShape(io: CliIo, options: ServerVerbOptions): Promise<Cluster
     shardCount: Number(count),
     caPath: caPath ? givenPath(io, caPath) : undefined,
   };
+}
+
+function joined(text: string, earlier?: string): string {
+  return earlier === undefined ? text : `${earlier},${text}`;
+}
+
+function collected(text: string, earlier: string[] = []): string[] {
+  return [...earlier, text];
 }
 
 function hostPort(text: string): string {

@@ -102,6 +102,23 @@ Deno.test("gen cluster writes nothing for invalid arguments", () =>
       ["invalid_config", "a", "--archive", "s3://bucket?keep=long"],
       ["invalid_archive", "a", "--archive", "s3://id:key@bucket"],
       ["invalid_archive", "a", "--archive", "file://host/backup"],
+      ["invalid_archive", "a", "--follow", "file://host/backup"],
+      ["invalid_usage", "a", "--follow", "./backup"],
+      ["invalid_usage", "a", "b", "c", "--zone", "x,y"],
+      ["invalid_usage", "a", "b", "--zone", "x,"],
+      ["invalid_config", "a", "--zone", "x y"],
+      ...["retention", "retention=", "=1", "name=x", "access-token=x", "zone=x", "dataDir=data"]
+        .map((setting) => ["invalid_usage", "a", "--set", setting]),
+      ...["retension=1h", "retention=long", "etcdDefaultToken=x", "__proto__=x"]
+        .map((setting) => ["invalid_config", "a", "--set", setting]),
+      ["invalid_usage", "a", "--set", "archive=s3://a", "--archive", "s3://b"],
+      ["invalid_usage", "a:5000", "a:6000", "--set", "dataDir=/data"],
+      ["invalid_setup", "a", "--set", `encryptionKeyFile=${folder}/missing`],
+      ["invalid_config", "a", "--set", `encryptionKeyFile=${import.meta.filename}`],
+      ...["UNSET", "KEY=secret", "ANKYLO_ZONE"].map((
+        name,
+      ) => ["invalid_usage", "a", "--env", name]),
+      ["invalid_setup", "a", "--primary", `${folder}/missing`],
     ];
     for (const [code, ...args] of cases) {
       const { stderr } = await cli(["gen", "cluster", "--dir", `${folder}/new`, ...args]);

@@ -9,8 +9,12 @@ import { readdirSync } from "node:fs";
 import { cli, type CliOutcome } from "../harness.ts";
 
 /** Runs the command, which must succeed. */
-export async function generate(directory: string, args: readonly string[]): Promise<CliOutcome> {
-  const outcome = await cli(["gen", "cluster", "--dir", directory, ...args]);
+export async function generate(
+  directory: string,
+  args: readonly string[],
+  environment: Record<string, string> = {},
+): Promise<CliOutcome> {
+  const outcome = await cli(["gen", "cluster", "--dir", directory, ...args], { environment });
   equal(outcome.exitCode, 0, outcome.stderr);
   return outcome;
 }

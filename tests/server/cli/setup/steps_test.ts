@@ -11,6 +11,7 @@ import { commandFlags, launcherFlags } from "../../../support/command_process.ts
 import { freePorts } from "../../../support/free_ports.ts";
 import { findProgram, sh } from "../../../support/programs.ts";
 import { RunningProcess } from "../../../support/running_process.ts";
+import { isLongRun } from "../../../support/share.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 import { runExamples } from "../../../deploy/shell_examples.ts";
 import { commandsBelow, filesIn, generate } from "./generated.ts";
@@ -62,6 +63,43 @@ Deno.test(
     }),
 );
 
+Deno.test(
+  "a cluster in three zones and its standby need no edits, and can switch over",
+  { ignore: ignore || !isLongRun },
+  () =>
+    withFolder(async (folder) => {
+      const [port] = freePorts(10);
+      const hosts = [0, 2, 4, 6, 8].map((offset) => `127.0.0.1:${port + offset}`);
+      Deno.writeTextFileSync(`${folder}/keys`, `k1:${"ab".repeat(32)}\n`);
+      const primary = await generate(`${folder}/primary`, [
+        ...hosts.slice(0, 3),
+        ...["--zone", "east,west,north", "--archive", `${folder}/archive`],
+        ...["--set", "retention=1h", "--set", `encryption-key-file=${folder}/keys`],
+      ]);
+      const standby = await generate(`${folder}/dr`, [hosts[3], "--primary", `${folder}/primary`]);
+      const separate = await generate(`${folder}/separate`, [
+        ...[hosts[4], "--follow", `${folder}/archive`],
+        ...["--set", `encryption-key-file=${folder}/keys`],
+      ]);
+      const switchover = `ankylo switchover --url https://${hosts[0]} --yes --to`;
+      await runExamples([
+        { commands: commandsBelow(primary, "Start") },
+        { commands: commandsBelow(primary, "connect"), output: "...log was archived...node3..." },
+        { commands: "ankylo members", output: "...east...west...north..." },
+        { commands: "ankylo put greeting hello" },
+        { commands: commandsBelow(separate, "Start") + commandsBelow(standby, "Start") },
+        { commands: commandsBelow(separate, "connect"), output: "...read-only standby..." },
+        { commands: commandsBelow(standby, "connect"), output: "...read-only standby..." },
+        {
+          commands: `${switchover} https://${hosts[4]} 2>&1 || true`,
+          output: "...untrusted_certificate...--to-tls-ca",
+        },
+        { commands: `${switchover} https://${hosts[3]}`, output: "...switched over..." },
+        { commands: "ankylo get greeting", output: "hello" },
+      ], { cwd: folder, env: withCommands(folder, {}) });
+    }),
+);
+
 Deno.test("the printed steps put a node's files where each kind of installation reads them", () =>
   withFolder(async (folder) => {
     for (const name of ["home", "etc"]) Deno.mkdirSync(`${folder}/${name}`);
@@ -71,18 +109,21 @@ Deno.test("the printed steps put a node's files where each kind of installation 
         'for last; do :; done; shift; while [ $# -gt 1 ]; do cp -p "$1" "home/${last#*:}"; shift; done',
       sudo: 'exec $(echo "$@" | sed "s|-g ankylo||; s|/etc/ankylo|../etc|")',
       systemctl: 'echo "$@"',
-      nohup: 'exec "$@" --print-config',
+      nohup: 'printenv KEY; exec "$@" --print-config',
     });
     const paste = (commands: string): Promise<string> =>
       sh(commands.replace("$HOME", "."), { cwd: folder, env });
     const directory = `${folder}/my cluster`;
-    const created = await generate(directory, ["db1.invalid"]);
-    await paste(commandsBelow(created, "Copy") + commandsBelow(created, "npm"));
-    match(filesIn(`${folder}/home`)["ankylo-node1.log"], /tlsKey\W+ankylo-node1\/node\.key/);
+    const secret = 'a $b "c" \\';
+    const created = await generate(directory, ["db1.invalid", "--env", "KEY"], { KEY: secret });
+    await paste(commandsBelow(created, "npm"));
+    const log = filesIn(`${folder}/home`)["ankylo-node1.log"];
+    match(log, /tlsKey\W+ankylo-node1\/node\.key/);
+    equal(log.split("\n")[0], secret);
     equal(await paste(commandsBelow(created, "Debian")), "enable --now ankylo\n");
     const installed = filesIn(`${folder}/etc`);
     deepEqual(installed, filesIn(`${directory}/node1`));
-    equal(installed.environment, "ANKYLO_CONFIG=/etc/ankylo/ankylo.json\n");
+    equal(installed.environment, `ANKYLO_CONFIG=/etc/ankylo/ankylo.json\nKEY='${secret}'\n`);
 
     Deno.writeTextFileSync(`${folder}/etc/secret`, "rotated");
     const renewed = await generate(directory, ["db1.invalid"]);
