@@ -4,7 +4,8 @@
  * | read                      | version                                                                  |
  * | ------------------------- | ------------------------------------------------------------------------ |
  * | of one key                | that of the shard's own gate                                             |
- * | `linearizable`, `bounded` | one of the oracle, once the shards of its keys have closed it here       |
+ * | `linearizable`            | one of the oracle, once the shards of its keys have closed it here       |
+ * | `bounded`                 | a recent one of those (`recent_snapshots.ts`); else as linearizable      |
  * | `eventual`                | the newest that all shards have closed here, if all still keep it        |
  *
  * Reads that come in the same turn share a version. A list inside one shard gets it from the oracle too: that of an
@@ -34,6 +35,7 @@ import {
   staleReadSessionOf,
 } from "../shard/replica/read_gate.ts";
 import type { ReplicaView } from "../shard/replica/replica_view.ts";
+import { RecentSnapshots } from "./recent_snapshots.ts";
 
 /** Dependencies of a {@linkcode MergedGate}. */
 export interface MergedGateConfig {
@@ -68,10 +70,12 @@ const queuedMsMax = 50;
 const slowClosingMsMin = 100;
 /** A caller may read less than it names, so a rule beside a shard that is always slow must not fail it. */
 const ruleRedrawCountMax = 2;
+const microsPerMs = 1_000;
 
 /** The gates of several shards as one. */
 export class MergedGate {
   readonly #config: MergedGateConfig;
+  readonly #recent: RecentSnapshots;
   #gathering: Gathering | undefined;
   /** Reads of all shards that wait for `#closing` to end. */
   #queued: Gathering | undefined;
@@ -79,6 +83,15 @@ export class MergedGate {
 
   constructor(config: MergedGateConfig) {
     this.#config = config;
+    this.#recent = new RecentSnapshots({
+      clock: config.clock,
+      close: (shards, deadlineMs) => this.#close(shards, deadlineMs),
+    });
+  }
+
+  /** Ends the work in the background. */
+  stop(): void {
+    this.#recent.stop();
   }
 
   /**
@@ -92,6 +105,7 @@ export class MergedGate {
     if (key !== undefined || map.count === 1) {
       return gates[map.shardOf(key ?? "")].version(options, key);
     }
+    if (freshness?.kind === "bounded") return this.#bounded(options);
     const { closedVersion } = replica;
     // An idle shard closes versions late: the horizons of a busy one may have passed them.
     const isHere = freshness?.kind === "eventual" &&
@@ -128,16 +142,31 @@ export class MergedGate {
     return this.#config.map.shardsOf({ reads: keys, range });
   }
 
+  /** Returns a recent version of the shards, if the session has seen no later one and all still keep it. */
+  async #bounded(options: GateOptions): Promise<number> {
+    const { gates, replica, keptVersion } = this.#config;
+    const { maxStalenessMicros = 0, sessionVersion = 0 } = options.freshness ?? {};
+    const shards = this.#shardsOf(options);
+    const recent = this.#recent.within(maxStalenessMicros / microsPerMs, shards);
+    if (recent === undefined) return await this.#shared(options);
+    const version = Math.max(recent, replica.closedVersion);
+    const isUsable = (): boolean =>
+      version >= Math.max(sessionVersion, replica.watermark, keptVersion?.() ?? 0) &&
+      !isAbandoned(replica.abandoned, version) && !isAbandoned(replica.abandoned, sessionVersion) &&
+      !this.#isBelowHorizon(version, options);
+    // This waits only if a Raft snapshot has replaced a replica's data with older data.
+    if (isUsable()) await allReached(shards, (shard) => gates[shard].reach(version, options));
+    return isUsable() ? version : await this.#shared(options);
+  }
+
   /** Has the shards of some keys close a new version of the oracle. */
   async #shared(options: GateOptions, redrawCount = 0): Promise<number> {
-    const { gates, replica, clock } = this.#config;
+    const { replica, clock } = this.#config;
     const { deadlineMs, freshness } = options;
     const shards = this.#shardsOf(options);
-    const isOneCall = shards.size < queuedShardCountMin &&
-      shards.values().every((shard) => gates[shard].canSnapshot === true);
     const startMs = clock.monotonicMs();
     const version = await untilDeadline(
-      isOneCall ? this.#snapshot(shards, deadlineMs) : this.#drawAndClose(shards, deadlineMs),
+      this.#close(shards, deadlineMs),
       {
         clock,
         // Work with about the same deadline reports its own failure first, which names the cause.
@@ -145,6 +174,7 @@ export class MergedGate {
         failure: () => unanswered(deadlineMs - startMs),
       },
     );
+    this.#recent.record(shards, { version, requestedAtMs: startMs });
     // If a transaction has held it up for long, VACUUM may have passed it.
     const checksRules = redrawCount < ruleRedrawCountMax &&
       clock.monotonicMs() - startMs >= slowClosingMsMin;
@@ -159,6 +189,14 @@ export class MergedGate {
     if (version >= sessionVersion) return version;
     await this.reach(sessionVersion, options);
     return sessionVersion;
+  }
+
+  /** Returns a new version that some shards have closed. */
+  #close(shards: ReadonlySet<number>, deadlineMs: number): Promise<number> {
+    const { gates } = this.#config;
+    const isOneCall = shards.size < queuedShardCountMin &&
+      shards.values().every((shard) => gates[shard].canSnapshot === true);
+    return isOneCall ? this.#snapshot(shards, deadlineMs) : this.#drawAndClose(shards, deadlineMs);
   }
 
   #isBelowHorizon(version: number, { keys, range = {} }: GateOptions): boolean {

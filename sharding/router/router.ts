@@ -227,6 +227,7 @@ export class Router {
 
   /** Resolves once all background work has stopped. */
   async stop(): Promise<void> {
+    this.#table?.gate.stop();
     await Promise.all([this.#feed.stop(), this.placed.stop()]);
     await this.watches.close();
     await this.transactions.stop();
@@ -259,6 +260,7 @@ export class Router {
     const leaders = routes.map(({ leader }) => leader);
     const keptVersion = (): number => this.#layout.eventualVersionMin;
     const gate = new MergedGate({ map, gates, replica: this.replica, keptVersion, oracle, clock });
+    this.#table?.gate.stop();
     this.#table = { map, routes, gates, leaders, gate, leader: new MergedLeader(map, leaders) };
     if (this.#layout.usesOracle) this.transactions.use(map, routes);
   }

@@ -182,3 +182,55 @@ Deno.test("MergedGate takes the version of one call only if all shards of the re
   Object.assign(gates[2], { canSnapshot: false });
   equal(await gate.version(soon), 43);
 });
+
+const bounded = (boundMs: number, sessionVersion = 0) => ({
+  deadlineMs: 1e9,
+  freshness: { kind: "bounded" as const, maxStalenessMicros: boundMs * 1_000, sessionVersion },
+});
+
+Deno.test("MergedGate serves bounded reads from a recent version, and only within the bound", async () => {
+  const { gate, oracle, clock } = open();
+  const { draw } = oracle;
+  // The age counts from the request, not from its response.
+  oracle.draw = () => {
+    clock.advance(30);
+    return draw();
+  };
+  equal(await gate.version(soon), 41);
+  oracle.draw = () => Promise.reject(new Error("no leader"));
+  equal(await gate.version(bounded(31)), 41);
+  await rejects(Promise.resolve(gate.version(bounded(30))), /no leader/);
+  await rejects(Promise.resolve(gate.version(bounded(31, 42))), /no leader/);
+  gate.stop();
+});
+
+Deno.test("MergedGate reuses no version that a shard has not closed, or no longer keeps", async () => {
+  const { gate, replica } = open();
+  const range = prefixRange("{x}/");
+  equal(await gate.version({ ...bounded(50), range }), 41);
+  equal(await gate.version({ ...bounded(50), range }), 41);
+  equal(await gate.version(bounded(50)), 42);
+  equal(await gate.version({ ...soon, range }), 43);
+  equal(await gate.version(bounded(50)), 42);
+  replica.watermark = 43;
+  equal(await gate.version(bounded(50)), 44);
+});
+
+Deno.test("MergedGate renews the version in the background only while bounded reads arrive", async () => {
+  const { gate, oracle, clock } = open();
+  const pass = async (seconds: number) => {
+    for (let step = 0; step < seconds * 10; step++) {
+      clock.advance(100);
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+  };
+  equal(await gate.version(bounded(3_600_000)), 41);
+  await pass(30);
+  const renewed = oracle.known;
+  equal(renewed >= 49 && renewed <= 52, true, String(renewed));
+  await pass(30);
+  equal(await gate.version(bounded(3_600_000)), renewed);
+  gate.stop();
+  await pass(5);
+  equal(oracle.known, renewed);
+});

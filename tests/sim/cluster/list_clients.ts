@@ -218,7 +218,9 @@ async function readMany(stage: ClusterStage, member: SimMember, client: ListClie
   );
   if (read === undefined) return;
   const { values, version } = read;
-  const startMs = freshness === undefined ? nowMs : -Infinity;
+  // A node measures the bound on its own clock, which may run slow.
+  const boundMs = 1.1 * (freshness?.maxStalenessMicros ?? Infinity) / 1_000;
+  const startMs = freshness === undefined ? nowMs : nowMs - boundMs;
   noteRead(stage, client, { reads: textsOf(keys, values), startMs, version });
 }
 
