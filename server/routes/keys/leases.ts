@@ -120,13 +120,16 @@ export const leaseRoutes = tagged("Leases", [
     }),
     problems: [...readProblems, "upgrading"],
     async handle(exchange, { limit = pageCountDefault, cursor: after, ...consistency }) {
-      exchange.freshness(consistency);
+      const freshness = exchange.freshness(consistency);
       const { caller, context, deadlineMs } = exchange;
       // Leases belong to no key, so the owner filters them instead of key permissions.
       const database = context.database as Pick<Database, "read">;
       const owner = caller.rights.isAll ? undefined : caller.id;
       const question = { range: {}, limit, after, owner };
-      const { leases, hasMore } = await database.read("leases", question, { deadlineMs });
+      const { leases, hasMore } = await database.read("leases", question, {
+        deadlineMs,
+        freshness,
+      });
       return exchange.answerObject({
         leases: leases.map(summaryOf),
         cursor: hasMore ? leases[leases.length - 1].id : null,

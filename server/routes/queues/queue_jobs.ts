@@ -32,7 +32,7 @@ import {
   state,
 } from "./queue_requests.ts";
 import { buryForRead } from "./queue_stats.ts";
-import { storeOf } from "./queue_store.ts";
+import { inspectionStoreOf, storeOf } from "./queue_store.ts";
 
 const jobPath = "/v1/queues/{queue}/jobs/{jobId}";
 const jobParameters = { jobId: "ID of the job, percent-encoded" };
@@ -60,9 +60,8 @@ export const queueJobRoutes = [
     }),
     problems: [...readProblems, "not_found", "key_too_large"],
     async handle(exchange, { exact: isExact, ...consistency }) {
-      exchange.freshness(consistency);
+      const store = inspectionStoreOf(exchange, consistency);
       const name = jobInPath(exchange, "read");
-      const store = storeOf(exchange);
       await buryForRead(store, name.prefix);
       const found = await findJob(store, name).catch(explainOutage(exchange, name.prefix));
       if (found === undefined) throw noSuchJob("get", name.jobId);

@@ -41,7 +41,7 @@ import {
   rerun,
   state,
 } from "./queue_requests.ts";
-import { storeOf } from "./queue_store.ts";
+import { type InspectionStore, inspectionStoreOf } from "./queue_store.ts";
 
 const queueCountDefault = 100;
 const queueCountMax = 1_000;
@@ -71,9 +71,10 @@ const listedItem = objectSchema("QueueItem", {
 
 /** Returns the routes. @param served Returns the prefixes of queues that workers have used on this node. */
 export function queueStatsRoutes(served: () => Iterable<string>) {
-  const depths = new QueueDepths();
-  const statsOf = async (exchange: Exchange, prefix: string, isFresh?: boolean) => {
-    const store = storeOf(exchange);
+  // Counts of stale data must not reach the cache of other reads.
+  const [currentDepths, staleDepths] = [new QueueDepths(), new QueueDepths()];
+  const statsOf = async (store: InspectionStore, prefix: string, isFresh?: boolean) => {
+    const depths = store.isStale ? staleDepths : currentDepths;
     await buryForRead(store, prefix);
     const { countedAt, firstDue, refused, ...counts } = await depths.of(store, prefix, isFresh);
     const ageMs = await oldestAgeMs(store, prefix, firstDue);
@@ -110,14 +111,15 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
       answer: objectSchema("QueueStats", { ...statsProperties, "items?": listSchema(listedItem) }),
       problems: [...readProblems, "key_too_large"],
       async handle(exchange, { peek: limit, fresh: isFresh, exact: isExact, ...consistency }) {
-        exchange.freshness(consistency);
+        const store = inspectionStoreOf(exchange, consistency);
         const prefix = prefixInPath(exchange, { level: "read" });
         checkQueuePath(exchange);
-        const head = await statsOf(exchange, prefix, isFresh).catch(
+        const head = await statsOf(store, prefix, isFresh).catch(
           explainOutage(exchange, prefix),
         );
         if (limit === undefined) return exchange.answerObject(head);
-        return answerItems(exchange, await shownItems(exchange, prefix, limit), { head, isExact });
+        const items = await shownItems(exchange, store, { prefix, limit });
+        return answerItems(exchange, items, { head, isExact });
       },
     }),
     route({
@@ -142,10 +144,10 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
       problems: readProblems,
       async handle(exchange, query) {
         const { prefix: within = "", after = "", limit = queueCountDefault } = query;
-        exchange.freshness(query);
+        const store = inspectionStoreOf(exchange, query);
         cutRange(exchange, prefixRange(within));
         const { prefixes, isComplete } = await findQueues(
-          storeOf(exchange),
+          store,
           within,
           (range) => exchange.caller.rights.cut(range),
         );
@@ -156,7 +158,7 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
           .filter((name) => name > after && keyText(name) !== undefined).sort();
         const queues = [];
         for (const name of names.slice(0, limit)) {
-          queues.push({ name: keyText(name) ?? name, ...await statsOf(exchange, `${name}/`) });
+          queues.push({ name: keyText(name) ?? name, ...await statsOf(store, `${name}/`) });
         }
         return exchange.answerObject({ queues, more: names.length > limit, complete: isComplete });
       },
@@ -164,8 +166,12 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
   ];
 }
 
-/** Buries expired last attempts before a read. Where nothing can be written, as on a standby, they count as ready. */
-export async function buryForRead(store: QueueStore, prefix: string): Promise<void> {
+/**
+ * Buries expired last attempts before a read. They count as ready where nothing can be written, as on a standby, and in
+ * a stale read, which must not wait for a leader.
+ */
+export async function buryForRead(store: InspectionStore, prefix: string): Promise<void> {
+  if (store.isStale) return;
   const deadlineMs = (store.clock.monotonicMs() + store.deadlineMs) / 2;
   await withTimeLimit(
     buryAround({ ...store, deadlineMs }, prefix).catch((error) => {
@@ -175,8 +181,11 @@ export async function buryForRead(store: QueueStore, prefix: string): Promise<vo
   );
 }
 
-async function shownItems(exchange: Exchange, prefix: string, limit: number) {
-  const store = storeOf(exchange);
+async function shownItems(
+  exchange: Exchange,
+  store: QueueStore,
+  { prefix, limit }: { readonly prefix: string; readonly limit: number },
+) {
   const { jobs } = await exchange.resources.memory.read({
     sizeBytesMax: store.pageSizeBytesMax,
     read: (pageSizeBytesMax: number) => peek({ ...store, pageSizeBytesMax }, prefix, limit),

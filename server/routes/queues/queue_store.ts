@@ -53,6 +53,40 @@ export function storeOf(exchange: Exchange): QueueStore {
   };
 }
 
+/** The store of a request that only reads. */
+export interface InspectionStore extends QueueStore {
+  /** True if its reads may return stale data. */
+  readonly isStale: boolean;
+}
+
+/** Returns a store that reads at the consistency level of a query. */
+export function inspectionStoreOf(
+  exchange: Exchange,
+  query: Parameters<Exchange["freshness"]>[0],
+): InspectionStore {
+  const freshness = exchange.freshness(query);
+  const store = storeOf(exchange);
+  if (freshness === undefined) return { ...store, isStale: false };
+  const { database } = store;
+  return {
+    ...store,
+    isStale: true,
+    database: {
+      get: (key, options) => database.get(key, { ...options, freshness }),
+      scan: (range, options) => database.scan(range, { ...options, freshness }),
+      count: (range, options) => database.count(range, { ...options, freshness }),
+      fresh: (options) => database.fresh({ ...options, freshness }),
+      getNow: (key) => database.getNow(key),
+      reach: (version, options) => database.reach(version, options),
+      hold: (holder, options) => database.hold(holder, options),
+      watch: (request) => database.watch(request),
+      get versionNow(): number {
+        return database.versionNow;
+      },
+    },
+  };
+}
+
 /** Returns a view that has every permission, and leaves nothing in the request's audit record. */
 function unrestricted({ context, caller, quotas, usage, deadlineMs }: Exchange): RequestView {
   return {
