@@ -5,7 +5,6 @@
  */
 import { cpSync } from "node:fs";
 import { dirname } from "node:path";
-import { runtimeFlags } from "../../server/config/runtime_flags.ts";
 import { type Programs, ReleaseError } from "./programs.ts";
 
 const manifest = JSON.parse(Deno.readTextFileSync(source("../package.json")));
@@ -103,7 +102,8 @@ export async function checkDebian(programs: Programs, path: string): Promise<voi
 
 /** Returns the checkout's unit with the paths of the package. Its permissions and its sandbox stay the same. */
 export function packagedUnit(): string {
-  const main = `${home}/lib/main.mjs`;
+  // The bundle has no deno.json, which enables these in a checkout.
+  const flags = Deno.readTextFileSync(source("npm/ankylo")).match(/--unstable-[\w-]+/g) ?? [];
   return Deno.readTextFileSync(source("systemd/ankylo.service"))
     .replace(/^.*?(?=# Put settings)/s, "")
     .replace("StateDirectory=", "CacheDirectory=ankylo\n$&")
@@ -111,8 +111,8 @@ export function packagedUnit(): string {
     .replace(/(,\/opt\/ankylo\/[\w.]+)+/, `,${home}/lib`)
     .replaceAll(/\/opt\/ankylo(\/deploy)?/g, home)
     .replace("/usr/local/bin/deno", denoPath)
-    .replace(runtimeFlags("server/main.ts").join(" "), runtimeFlags(main).join(" "))
-    .replace("server/main.ts", `--unstable-lazy-dynamic-imports ${main}`);
+    .replace("--no-prompt", `$& \\\n  --no-config --no-lock ${flags.join(" ")}`)
+    .replace("server/main.ts", `${home}/lib/main.mjs`);
 }
 
 function source(path: string): URL {
