@@ -50,6 +50,10 @@ export class CredentialReloader {
     this.#parts = parts;
   }
 
+  get tokens(): readonly AccessToken[] {
+    return this.#credentials.tokens;
+  }
+
   /** Reloads everything on request, and logs the outcome. */
   reloadAll(): Promise<void> {
     return this.#inTurn(async () => {

@@ -305,6 +305,7 @@ class NodeServer implements Server {
       clock,
       logger,
       closing,
+      inUse: () => reloader.tokens,
       onRead: (tokens) => reloader.useTokens(tokens),
     });
     context.node.jobs?.add(() => [

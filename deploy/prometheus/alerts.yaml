@@ -454,13 +454,21 @@ groups:
           summary: "The credentials for a bucket expire soon, and are not being renewed"
           runbook: docs/runbooks/credentials.md#bucket-credentials
 
+      - alert: AnkyloRootTokenRetired
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="root_token_retired"}) == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A node is configured with a retired root token, which it rejects"
+          runbook: docs/runbooks/settings_differ.md#a-retired-root-token
+
       - alert: AnkyloSettingsDiffer
         expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="settings_differ"}) == 1
         for: 60m
         labels: { severity: ticket }
         annotations:
-          summary: "Nodes have different values of --query-plus"
-          runbook: docs/runbooks/upgrade.md#restart-each-node
+          summary: "Nodes differ in a setting or secret that must be equal"
+          runbook: docs/runbooks/settings_differ.md
 
       - alert: AnkyloSinglePointOfFailure
         expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="single_point_of_failure"}) == 1

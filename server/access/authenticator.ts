@@ -21,7 +21,7 @@ import type { MadeToken } from "../node/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
 import type { WorkerContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
-import { type Caller, everybody } from "./caller.ts";
+import { type Caller, everybody, stranger } from "./caller.ts";
 import { Rights } from "./rights.ts";
 import {
   type KnownTokens,
@@ -61,6 +61,11 @@ export class Authenticator {
   readonly #byName = new Map<string, Holder>();
   /** By digest. */
   #given = new Map<string, Holder>();
+  /** The digests of the given tokens that were retired. */
+  #retired = new Set<string>();
+  #hasUnconfirmed = false;
+  /** Set once a wait for the cluster has timed out. */
+  #hasWaitedInVain = false;
   #made = new Map<string, Holder>();
   /** The secrets that have expired, by digest. */
   #expired = new Map<string, TimedSecret>();
@@ -99,21 +104,30 @@ export class Authenticator {
 
   /** True while the node may not know of all tokens and revocations. */
   get isBehind(): boolean {
-    return this.#isBehind;
+    return this.#isBehind || this.#hasUnconfirmed;
   }
 
   /** True if there is a token from flag or file. */
   get hasGiven(): boolean {
-    return this.#given.size > 0;
+    return this.#given.size + this.#retired.size > 0;
   }
 
   /** Takes other tokens from flag and file. */
   renew(tokens: readonly AccessToken[]): void {
     const before = this.#given;
-    this.#given = new Map(tokens.map(({ name: id, token }) => {
+    const { retired = [], listed = [] } = Object.groupBy(
+      tokens,
+      ({ standing }) => standing === "retired" ? "retired" : "listed",
+    );
+    this.#retired = new Set(retired.map(({ token }) => digestOf(token)));
+    this.#hasUnconfirmed = listed.some(({ standing }) => standing === "unconfirmed");
+    this.#given = new Map(listed.map(({ name: id, token, standing }) => {
       const digest = digestOf(token);
       const known = before.get(digest);
-      return [digest, known?.id === id ? known : holder({ id, tenant: id, rights: rightsOf(id) })];
+      const caller = known?.id === id ? known : holder({ ...stranger, id, tenant: id });
+      caller.isUnconfirmed = standing === "unconfirmed";
+      caller.rights = caller.isUnconfirmed ? stranger.rights : rightsOf(id);
+      return [digest, caller];
     }));
     for (const [digest, caller] of before) {
       const now = this.#given.get(digest);
@@ -163,16 +177,31 @@ export class Authenticator {
     }
   }
 
-  /** Returns a wait for the node to hear from its cluster, if a header cannot be judged before. It is short. */
-  whenKnown(authorization: string | null, tokenName?: string): Promise<void> | undefined {
+  /**
+   * Returns a wait for the node to hear from its cluster, if a header cannot be judged before. It is short.
+   *
+   * @param options.isForStatus An unconfirmed token suffices, so the node waits for its confirmation only once.
+   */
+  whenKnown(
+    authorization: string | null,
+    tokenName?: string,
+    { isForStatus = false } = {},
+  ): Promise<void> | undefined {
     const { clock, closing, cluster } = this.#context;
-    const isUnknown = authorization === null && tokenName !== undefined
-      ? this.#isBehind && this.#givenNamed(tokenName) === undefined
-      : this.#isUnknown(authorization);
+    const isNamed = authorization === null && tokenName !== undefined;
+    const given = isNamed
+      ? this.#givenNamed(tokenName)
+      : this.#given.get(digestOf(tokenIn(authorization) ?? ""));
+    const isUnknown = given === undefined
+      ? isNamed ? this.#isBehind : this.#isUnknown(authorization)
+      : given.isUnconfirmed && !(isForStatus && this.#hasWaitedInVain);
     if (closing.aborted || cluster.removal !== undefined || !isUnknown) return undefined;
     this.#waiting ??= {
       ...Promise.withResolvers<void>(),
-      timer: clock.setTimer(electionWaitMs(this.#context.config, waitMsMin), () => this.#endWait()),
+      timer: clock.setTimer(electionWaitMs(this.#context.config, waitMsMin), () => {
+        this.#hasWaitedInVain = true;
+        this.#endWait();
+      }),
     };
     return this.#waiting.promise;
   }
@@ -202,7 +231,7 @@ export class Authenticator {
       this.#renewExpired(timedSecrets(access), nowMicros / 1_000);
     }
     this.#isBehind = cluster.isAccessBehind;
-    if (!this.#isBehind) this.#endWait();
+    if (!this.isBehind) this.#endWait();
     const anybody = this.#anybody;
     if (!this.hasGiven && !access.isClosed && !this.#isBehind) {
       this.#anybody ??= holder(everybody);
@@ -227,6 +256,17 @@ export class Authenticator {
     if (!this.hasGiven && this.#access?.isClosed !== true) return true;
     const token = tokenIn(authorization);
     return token?.startsWith(madePrefix) === true && !this.#given.has(digestOf(token));
+  }
+
+  /** Returns the error for a request that needs more than an unconfirmed token. */
+  unconfirmedError(): RequestError {
+    const { removal } = this.#context.cluster;
+    if (removal !== undefined) return this.#behindError();
+    return new RequestError(
+      "no_leader",
+      "Cannot authenticate: the node has not reached a leader since its start, so this root token " +
+        "may have been retired; without a quorum, add a new token to its --access-token-file",
+    );
   }
 
   #behindError(): RequestError {
@@ -306,9 +346,10 @@ export class Authenticator {
     const caller = this.#given.get(digestOf(token)) ?? this.#made.get(digest);
     if (caller === undefined) {
       this.#noteRejection(this.#expired.get(digest));
-      const message =
-        "Authentication failed: the access token is unknown, has expired or was revoked";
-      throw new RequestError("unauthorized", message);
+      const found = this.#retired.has(digestOf(token))
+        ? "the root token was retired when it was removed from the members' token files"
+        : "the access token is unknown, has expired or was revoked";
+      throw new RequestError("unauthorized", `Authentication failed: ${found}`);
     }
     if (caller.made !== undefined) this.uses.note(caller.id);
     // One spelling only: a client could fill the map with others.
@@ -361,6 +402,7 @@ function holder({ id, tenant, rights, made }: Caller): Holder {
     made,
     endsAtMicros: Infinity,
     isEnded: false,
+    isUnconfirmed: false,
     digest: "",
     noteAtMs: Infinity,
   };

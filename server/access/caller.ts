@@ -20,6 +20,8 @@ export interface Caller {
   readonly endsAtMicros?: number;
   /** Turns true once its secret does not count any more. */
   readonly isEnded?: boolean;
+  /** True while the node cannot tell whether its root token was retired. It then has no rights. */
+  readonly isUnconfirmed?: boolean;
 }
 
 /** Returns the error for a request whose secret has ended while it was in work. */

@@ -38,11 +38,11 @@ export function withNames(
   namingKey: string,
 ): readonly AccessToken[] {
   const states = Uint8Array.fromHex(namingKey);
-  return tokens.map(({ name, token }) => {
-    if (name !== "") return { name, token };
-    const inner = finishHash(states.subarray(0, stateSizeBytes), encoder.encode(token));
+  return tokens.map((one) => {
+    if (one.name !== "") return one;
+    const inner = finishHash(states.subarray(0, stateSizeBytes), encoder.encode(one.token));
     const digest = finishHash(states.subarray(stateSizeBytes), inner);
-    return { name: derivedIdPrefix + digest.toHex().slice(0, 12), token };
+    return { ...one, name: derivedIdPrefix + digest.toHex().slice(0, 12) };
   });
 }
 

@@ -12,6 +12,7 @@ import { memoryPlan } from "../config/memory_plan.ts";
 import { memoryLimitOf } from "../config/memory_settings.ts";
 import { HttpLinkCaller } from "../link_caller.ts";
 import { Node } from "../node/lifecycle.ts";
+import type { OwnSettingsSource } from "../node/mod.ts";
 import { readNodeUsage } from "../telemetry/node_usage.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
 import { DataThreads } from "../threads/data_threads.ts";
@@ -24,7 +25,6 @@ import {
 import type { Host } from "./host.ts";
 import { nodeOptions } from "./node_options.ts";
 import type { AssembleOptions } from "./options.ts";
-import { storedSettingsOf } from "./own_settings.ts";
 import { clusterConfig, offeredProtocol, type Peers } from "./peers.ts";
 
 /** An open node and its resources. */
@@ -42,6 +42,7 @@ interface NodeInputs {
   readonly host: Host;
   readonly peers: Peers;
   readonly archives: readonly ConfiguredArchive[];
+  readonly ownSettings: OwnSettingsSource;
 }
 
 interface NodeResources {
@@ -99,12 +100,11 @@ export async function openNode(options: AssembleOptions, inputs: NodeInputs): Pr
 
 function nodeConfig(
   options: AssembleOptions,
-  { host, peers, archives }: NodeInputs,
+  { host, peers, archives, ownSettings }: NodeInputs,
   { executor, caller, meter }: NodeResources,
 ): Parameters<typeof Node.open>[0] {
   const { config, setup, credentials, closing, onWaiting, onFatal } = options;
   const { clock, logger, disk, dataDirectory } = host;
-  const plainSettings = storedSettingsOf(config);
   return {
     disk,
     clock,
@@ -122,7 +122,7 @@ function nodeConfig(
     follow: followedArchive(config),
     replacedIds: replacedIds(config),
     hasRootToken: credentials.tokens.length > 0,
-    ownSettings: () => plainSettings,
+    ownSettings,
     isExplicit: (setting) => config.source(setting) !== "default",
     hasEtcdPort: options.etcdUrl !== undefined,
     cluster: clusterConfig(options, peers, archives),

@@ -8,6 +8,7 @@
  * @module
  */
 import { TcpTransport } from "../../consensus/mod.ts";
+import { whyFounderRefused, whyNewcomerRefused } from "../access/member_admission.ts";
 import { bootstrapChecks } from "../config/bootstrap_settings.ts";
 import { cpuSlowdown } from "../config/cgroup_cpu.ts";
 import { ConfigError, refuse, type ServerConfig } from "../config/config.ts";
@@ -75,14 +76,14 @@ export function clusterConfig(
     transport,
     founders,
     join,
-    bootstrap: bootstrapChecks(config, { setup, archives }),
-    whyJoinRefused({ isThread, hasApiTokens }) {
+    bootstrap: { ...bootstrapChecks(config, { setup, archives }), whyRefused: whyFounderRefused },
+    whyJoinRefused(facts) {
+      const { isThread, hasApiTokens, newcomer } = facts;
       const hasTokens = hasApiTokens || options.credentials.tokens.length > 0;
-      if (!hasTokens || (isThread && (hasOwnSecret || authenticatesPeers(options)))) {
-        return undefined;
-      }
-      const lack = lackForMembers(options);
-      return lack && `${config.word("name")} accepts no new members: ${lack}`;
+      const isExempt = !hasTokens || (isThread && (hasOwnSecret || authenticatesPeers(options)));
+      const lack = isExempt ? undefined : lackForMembers(options);
+      if (lack !== undefined) return `${config.word("name")} accepts no new members: ${lack}`;
+      return newcomer && whyNewcomerRefused(newcomer, facts);
     },
     closing,
     onWaiting,

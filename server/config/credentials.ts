@@ -22,6 +22,8 @@ export interface AccessToken {
   /** Short name for logs and change records. Two tokens may share one. */
   readonly name: string;
   readonly token: string;
+  /** Set while it is not fully valid: see `access/root_tokens.ts`. */
+  readonly standing?: "retired" | "unconfirmed";
 }
 
 /** The secrets of a node. */
@@ -80,10 +82,24 @@ export function renewPart(
   part: RenewablePart,
   { before, nowMs }: { readonly before: Credentials; readonly nowMs: number },
 ): Partial<Credentials> {
-  if (part === "tokens") return { tokens: readTokens(config) };
+  if (part === "tokens") return { tokens: renewTokens(config, before.tokens) };
   if (part === "clusterSecret") return readClusterSecret(config);
   if (part === "tls") return { tls: renewTls(config, before.tls, nowMs) };
   return before.peerTls ? { peerTls: renewPeerTls(config, before.peerTls, nowMs) } : {};
+}
+
+/** Reads tokens that may replace those in use. @throws {ConfigError} */
+export function renewTokens(config: ServerConfig, before: readonly AccessToken[]): AccessToken[] {
+  const tokens = readTokens(config);
+  const lineOf = ({ name, token }: AccessToken): string => name === "" ? token : `${name}:${token}`;
+  const lines = new Set(tokens.map(lineOf));
+  const last = [...lines].at(-1) ?? "";
+  // The remainder would be a short, valid token, and the whole one would be retired.
+  const isTruncated = !before.map(lineOf).includes(last) &&
+    before.map(lineOf).some((line) => !lines.has(line) && line.startsWith(last));
+  if (!isTruncated) return tokens;
+  const found = "its last line is the beginning of a token in use, so the file seems truncated";
+  throw refuse(config, "accessTokenFile", found);
 }
 
 /** Reads the tokens of flag and file. @throws {ConfigError} */

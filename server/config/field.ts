@@ -28,6 +28,14 @@ export interface ConfigField {
   readonly safest?: "largest";
   /** Set on a stored setting that has a value for each archive, which `backup policy set` stores. */
   readonly isBackupPolicy?: true;
+  /** Set on an equal setting that protects data: whether it is stronger set or unset, or its values, weakest first. */
+  readonly protection?: "set" | "unset" | readonly string[];
+  /** Set if another rule keeps a member that restarts without this protection from doing harm. */
+  readonly isGuardedAtRestart?: true;
+  /** Set on an equal setting that is compared by fingerprints: of a token file, a key file, or shared secrets. */
+  readonly secret?: "tokens" | "keys" | "shared";
+  /** Set on an equal setting that only nodes with data, or with an etcd port, need. */
+  readonly appliesTo?: "data" | "etcd";
   readonly kind: ConfigKind;
   /** The name of the value in help texts. */
   readonly shape: string;

@@ -399,6 +399,7 @@ const archiveFields = [
   {
     name: "archive",
     scope: "equal",
+    appliesTo: "data",
     kind: "text",
     shape: "URL",
     description: "destination for backups and continuous log archiving: file:///PATH or " +
@@ -520,6 +521,7 @@ const standbyFields = [
   {
     name: "follow",
     scope: "equal",
+    appliesTo: "data",
     kind: "text",
     shape: "URL",
     description: "start a new cluster as a read-only standby of this archive, until `ankylo " +
@@ -536,10 +538,15 @@ const standbyFields = [
   },
 ] as const satisfies FieldGroup;
 
+/** Each level includes those before it. Peers exchange the index, so never reorder them. */
+const auditLevels = ["off", "admin", "writes", "all"] as const;
+
 const securityFields = [
   {
     name: "accessToken",
     scope: "equal",
+    // Compared as one of the tokens of the file.
+    secret: "tokens",
     kind: "text",
     shape: "TOKEN",
     description: "API access token; without any token, the API is unauthenticated and " +
@@ -554,14 +561,39 @@ const securityFields = [
   {
     name: "accessTokenFile",
     scope: "equal",
+    secret: "tokens",
+    protection: "set",
+    // The member responds with 503.
+    isGuardedAtRestart: true,
     kind: "text",
     shape: "FILE",
     description: "file of access tokens, one TOKEN or NAME:TOKEN per line, with # for comment " +
       "lines; reloaded every 5 seconds",
   },
   {
+    name: "reinstateToken",
+    scope: "local",
+    kind: "text",
+    shape: "ID",
+    description: "make a retired root token valid again on all nodes; the status and the log " +
+      "show the ID of its retirement",
+    pattern: /^[0-9a-z]+-\d+(,[0-9a-z]+-\d+)*$/,
+    format: { rule: "IDs of retirements, separated by commas", example: "hpv3k2q9sw-1" },
+    isList: true,
+  },
+  {
+    name: "allowWeaker",
+    scope: "local",
+    kind: "text",
+    shape: "SETTING",
+    description: "let this node join or restart although other members protect data better " +
+      "in this setting, such as audit or tls-cert",
+    isList: true,
+  },
+  {
     name: "clusterSecretFile",
     scope: "equal",
+    secret: "shared",
     kind: "text",
     shape: "FILE",
     description: "file containing the shared secret that authenticates members, at least 16 " +
@@ -578,6 +610,7 @@ const securityFields = [
   {
     name: "tlsCert",
     scope: "equal",
+    protection: "set",
     kind: "text",
     shape: "FILE",
     description:
@@ -601,6 +634,9 @@ const securityFields = [
   {
     name: "peerTlsCert",
     scope: "equal",
+    protection: "set",
+    // Peers accept plaintext only in the mode for turning TLS on or off.
+    isGuardedAtRestart: true,
     kind: "text",
     shape: "FILE",
     description: "TLS certificate (PEM) for peer connections; requires --peer-tls-key and " +
@@ -623,6 +659,9 @@ const securityFields = [
   {
     name: "peerTlsMode",
     scope: "equal",
+    protection: ["optional", "required"],
+    // Only an explicit value weakens it.
+    isGuardedAtRestart: true,
     kind: "choice",
     shape: "MODE",
     description: "required allows only TLS between members, as does auto with --peer-tls-cert; " +
@@ -641,6 +680,10 @@ const securityFields = [
   {
     name: "encryptionKeyFile",
     scope: "equal",
+    secret: "keys",
+    protection: "set",
+    // An encrypted directory does not open without its keys.
+    isGuardedAtRestart: true,
     kind: "text",
     shape: "FILE",
     description: "keys that encrypt data and archives at rest, one ID:HEX per line (64 hex " +
@@ -649,6 +692,9 @@ const securityFields = [
   {
     name: "archiveKeyFile",
     scope: "equal",
+    secret: "keys",
+    protection: "set",
+    appliesTo: "data",
     kind: "text",
     shape: "FILE",
     description: "separate encryption keys for archives, one per line with the newest first, or " +
@@ -657,13 +703,13 @@ const securityFields = [
   {
     name: "audit",
     scope: "equal",
+    protection: auditLevels,
     kind: "choice",
     shape: "LEVEL",
     description: "what to record in audit/ in the data directory: admin records admin " +
       "operations and denied requests, writes adds data writes, and all adds reads",
     default: "admin",
-    // Each level includes those before it. Peers exchange the index, so never reorder them.
-    choices: ["off", "admin", "writes", "all"],
+    choices: auditLevels,
   },
   {
     name: "auditSizeMax",
@@ -698,6 +744,7 @@ const securityFields = [
   {
     name: "metricsAuth",
     scope: "equal",
+    protection: "set",
     kind: "switch",
     description: "require an access token for /metrics",
     default: false,
@@ -742,6 +789,8 @@ const etcdFields = [
   {
     name: "etcdClientCa",
     scope: "equal",
+    protection: "set",
+    appliesTo: "etcd",
     kind: "text",
     shape: "FILE",
     description: "CA certificates (PEM) that must have signed the certificate of every etcd " +
@@ -751,6 +800,8 @@ const etcdFields = [
   {
     name: "etcdDefaultToken",
     scope: "equal",
+    protection: "unset",
+    appliesTo: "etcd",
     kind: "text",
     shape: "NAME",
     description: "name of the access token for etcd clients that have no password and no " +

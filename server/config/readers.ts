@@ -80,6 +80,7 @@ export const startupSettings = {
     "watchLagMax",
   ],
   "assembly/open_node.ts": ["linkLogMax", "linkRetention", "certWarning", "replicas"],
+  "assembly/own_settings.ts": ["reinstateToken", "allowWeaker"],
   "assembly/peers.ts": ["peerProtocol", "peerTlsMode", "plaintextTokens"],
   "config/archive_settings.ts": [
     "archive",

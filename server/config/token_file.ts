@@ -5,7 +5,7 @@
  */
 import { type Clock, type JobState, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
 import type { ServerConfig } from "./config.ts";
-import { type AccessToken, readTokens } from "./credentials.ts";
+import { type AccessToken, renewTokens } from "./credentials.ts";
 
 const lookMs = 5_000;
 
@@ -14,6 +14,7 @@ export interface TokenFileParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly closing: AbortSignal;
+  inUse(): readonly AccessToken[];
   /** Gets all given tokens after each look at a sound file. */
   onRead(tokens: readonly AccessToken[]): void;
 }
@@ -29,7 +30,7 @@ export function followTokenFile(config: ServerConfig, parts: TokenFileParts): ()
     try {
       // A pipe has been read to its end, and might never answer again.
       if (!Deno.statSync(path).isFile) return;
-      tokens = readTokens(config);
+      tokens = renewTokens(config, parts.inUse());
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
       if (reason !== toldReason) logger.log("warn", "token_file_broken", { reason });

@@ -30,3 +30,4 @@ export { isFinalizedDirectory } from "../../sharding/legacy/older_directory.ts";
 export { checkDataFolder, CheckDisk, joinedChecks, type NodeCheckReport } from "./check.ts";
 export { checkFolderIndexes } from "./index_check.ts";
 export { previewRecovery, type RecoveryPreview } from "./recovery_preview.ts";
+export { storedMetaState } from "../../sharding/cluster/directory/meta_machine.ts";

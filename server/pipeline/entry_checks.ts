@@ -48,6 +48,7 @@ export class EntryChecks {
     return this.#config.authenticator.whenKnown(
       authorization,
       this.#tokenNameOf(route, connection),
+      { isForStatus: isStatusRoute(route) },
     );
   }
 
@@ -78,6 +79,9 @@ export class EntryChecks {
       if (exchange.request instanceof PassedRequest) return;
       this.#pageGuard.check(exchange.origin, exchange.headers, exchange.connection);
     } else if (this.#needsToken(route)) {
+      if (exchange.caller.isUnconfirmed && !isStatusRoute(route)) {
+        throw authenticator.unconfirmedError();
+      }
       checkReach(exchange.caller.id, exchange.path);
       if (route.access === undefined) exchange.caller.rights.checkPrefix("admin", "");
     }
@@ -123,6 +127,11 @@ export class EntryChecks {
     return access !== "open" &&
       (access !== "metrics" || !this.#config.context.config.isMetricsOpen);
   }
+}
+
+/** Tells whether a route reads only what the node knows about itself and its cluster, and needs no permission. */
+function isStatusRoute({ access, traits }: RouteDescription): boolean {
+  return access !== undefined && traits.servedBy === "receiver" && traits.retry === "always";
 }
 
 /** A request counts against its token's rate once, on the node that the client has called. */

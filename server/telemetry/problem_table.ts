@@ -361,12 +361,19 @@ const table = {
     runbook: "credentials.md#bucket-credentials",
     nextStep: "Repair the provider of the credentials, or restart the nodes in turn with new ones",
   },
+  root_token_retired: {
+    severity: "warning",
+    condition: "A node is configured with a retired root token, which it rejects",
+    alert: { name: "RootTokenRetired", delayMinutes: 15 },
+    runbook: "settings_differ.md#a-retired-root-token",
+    nextStep: "Give these nodes the current token file",
+  },
   settings_differ: {
     severity: "warning",
-    condition: "Nodes have different values of `--query-plus`",
+    condition: "Nodes differ in a setting or secret that must be equal",
     alert: { name: "SettingsDiffer", delayMinutes: 60 },
-    runbook: "upgrade.md#restart-each-node",
-    nextStep: "Set one value, and restart the nodes in turn as for an upgrade",
+    runbook: "settings_differ.md",
+    nextStep: "Give all nodes the same value; unless it is a token, restart them in turn",
   },
   single_point_of_failure: {
     severity: "warning",

@@ -11,15 +11,16 @@
  *  1. The first token is made only while all members are connected, and each writes down that the cluster is closed.
  *     A later member finds that in the log before its own joining.
  *  2. A node that has started lets no made token in before it knows all revocations up to its start.
- *  3. A node without a root token is not open while it knows of another member that has one.
+ *  3. A node without a root token is not open while it knows of another member that has one, unless its
+ *     operator allows that.
  *
  * @module
  */
 import { StorageError } from "../../storage/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import { type AccessChange, isOfSecrets } from "./state/access_state.ts";
-import { isThread } from "./state/machines.ts";
 import type { AdminOutcome } from "./state/member.ts";
+import { allowsWeaker, type OwnSettingsSource, reportedValues } from "./state/member_settings.ts";
 import { memberOfId } from "./state/meta_state.ts";
 import { type ClusterParts, proposeMeta, unreachableMember } from "./parts.ts";
 
@@ -27,6 +28,7 @@ import { type ClusterParts, proposeMeta, unreachableMember } from "./parts.ts";
 export type AccessParts = ClusterParts & {
   /** True if this node has a token from a flag or a file. */
   readonly hasRootToken?: boolean;
+  readonly ownSettings?: OwnSettingsSource;
 };
 
 const indexKind = jsonKind<null, number>("access-index");
@@ -111,13 +113,9 @@ export class AccessCopy {
 
   /** True while the copy may lack what happened before the start of this node, or the node lacks the root token. */
   get isBehind(): boolean {
-    const { machine: { state }, identity: { nodeId, isFounder }, hasRootToken } = this.#parts;
+    const { machine: { state }, identity: { nodeId, isFounder } } = this.#parts;
     if (state.access?.isClosed === true) return !this.#isCurrent;
-    const lacksRootToken = hasRootToken !== true &&
-      state.members.some((one) =>
-        one.hasRootToken === true && one.nodeId !== nodeId && !isThread(one)
-      );
-    if (lacksRootToken) return true;
+    if (this.#lacksRootToken) return true;
     return !isFounder &&
       (state.nextNodeId <= nodeId || memberOfId(state, nodeId)?.isExpected === true);
   }
@@ -135,6 +133,15 @@ export class AccessCopy {
       const index = await calls.atLeaderOnce({ kind: indexKind, group, question: null }, options);
       await group.whenApplied(index, options);
     }, options);
+  }
+
+  get #lacksRootToken(): boolean {
+    const { machine: { state }, identity: { nodeId }, hasRootToken, ownSettings } = this.#parts;
+    if (hasRootToken === true) return false;
+    const isRequired = reportedValues(state, "accessTokenFile").some(({ member, value }) =>
+      member.nodeId !== nodeId && typeof value === "object" && value.length > 0
+    );
+    return isRequired && !allowsWeaker(ownSettings?.() ?? {}, "accessTokenFile");
   }
 
   #changed(): void {

@@ -1,5 +1,5 @@
 /**
- * Writes the current addresses of this node into the members table, the end of its log, and whether it has a root token.
+ * Writes the current addresses of this node into the members table, and the end of its log.
  *
  * The leader of the meta group writes it there. One that cannot be reached from the new address finds this
  * node first: that is the business of `peer_book.ts`.
@@ -12,14 +12,12 @@ import type { LogEnds } from "./bootstrap/log_ends.ts";
 import type { ClusterParts } from "./parts.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { ShardError } from "../shard/model/errors.ts";
-import type { AdminOutcome, Member, MemberIntroduction } from "./state/member.ts";
+import type { AdminOutcome, MemberIntroduction } from "./state/member.ts";
 import { memberOfId, type MetaCommand } from "./state/meta_state.ts";
 
 /** What a node announces about itself. */
 export type AnnouncerParts = ClusterParts & {
   readonly logEnds: Pick<LogEnds, "atStart">;
-  /** True if this node has a token from a flag or a file. */
-  readonly hasRootToken?: boolean;
 };
 
 /** Dependencies of an announcer. */
@@ -51,20 +49,6 @@ export class Announcer {
 
   /** Resolves once the table is right, or after `stop`. */
   async run(): Promise<void> {
-    const { hasRootToken, mark, clock } = this.#config.parts;
-    const { signal } = this.#stopping;
-    await this.#untilAnnounced();
-    if (hasRootToken !== true) return;
-    while (!signal.aborted && mark.version < 20) await pause(retryMs, { clock, signal });
-    await this.#untilAnnounced();
-  }
-
-  /** Ends it. */
-  stop(): void {
-    this.#stopping.abort();
-  }
-
-  async #untilAnnounced(): Promise<void> {
     const { parts } = this.#config;
     const { signal } = this.#stopping;
     while (!signal.aborted && !this.#isAnnounced(parts.who)) {
@@ -79,11 +63,9 @@ export class Announcer {
     this.#refusal = undefined;
   }
 
-  /** Returns what the table must learn about this node's root token. Release 0.6.0 would not record it. */
-  #tokenChange(): Pick<Member, "hasRootToken"> {
-    const { identity, machine, mark, hasRootToken = false } = this.#config.parts;
-    const known = memberOfId(machine.state, identity.nodeId)?.hasRootToken ?? false;
-    return mark.version >= 20 && known !== hasRootToken ? { hasRootToken } : {};
+  /** Ends it. */
+  stop(): void {
+    this.#stopping.abort();
   }
 
   /** @returns `true` if the leader has accepted the addresses. */
@@ -92,10 +74,7 @@ export class Announcer {
     const { identity: { nodeId }, clock, logger, logEnds: { atStart: logEnd } } = parts;
     const deadlineMs = clock.monotonicMs() + postMsMax;
     try {
-      const outcome = await post(
-        { kind: "announce", nodeId, who, logEnd, ...this.#tokenChange() },
-        deadlineMs,
-      );
+      const outcome = await post({ kind: "announce", nodeId, who, logEnd }, deadlineMs);
       this.#refusal = outcome.isDone ? undefined : outcome.reason;
       if (outcome.isDone) return true;
       const { reason } = outcome;
@@ -113,6 +92,6 @@ export class Announcer {
     const known = memberOfId(machine.state, identity.nodeId);
     return known !== undefined && known.peerAddress === who.peerAddress &&
       known.apiUrl === who.apiUrl && known.etcdUrl === who.etcdUrl && known.zone === who.zone &&
-      known.logEnd === logEnds.atStart && this.#tokenChange().hasRootToken === undefined;
+      known.logEnd === logEnds.atStart;
   }
 }

@@ -181,7 +181,8 @@ export class PeerBook {
     // A restart must ignore `--peer-protocol` from its first connection on.
     const isFinalized = finalizedProtocol !== machine.durableState.finalizedProtocol;
     // A restart compares the node's settings with the reports before the log is applied.
-    const isReported = machine.state.memberSettings !== machine.durableState.memberSettings;
+    const isReported = machine.state.memberSettings !== machine.durableState.memberSettings ||
+      machine.state.retiredTokens !== machine.durableState.retiredTokens;
     if (!isOther && !isSealed && !hasNewKey && !isFinalized && !isReported) return;
     [this.#members, this.#seals] = [members, access?.seals];
     if (isOther) this.#tellChannel();

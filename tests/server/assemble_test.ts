@@ -176,40 +176,6 @@ Deno.test("assemble() lets no node join a cluster with tokens without a secret a
   });
 });
 
-Deno.test("a member without a root token serves nothing while another member has one", async () => {
-  await withFolder(async (folder) => {
-    await using stack = new AsyncDisposableStack();
-    const clusterSecretFile = `${folder}/secret`;
-    Deno.writeTextFileSync(clusterSecretFile, "s".repeat(32));
-    const [a, b] = freePorts(2).map((port) => `127.0.0.1:${port}`);
-    const start = async (name: string, given: object) => {
-      const flags = {
-        ...{ name, dataDir: `${folder}/${name}`, listen: "127.0.0.1:0", ...smallNode },
-        ...{ cluster: `a=${a},b=${b}`, clusterSecretFile, handOver: "0s", ...given },
-      };
-      const config = readConfig({ flags });
-      const server = createServer({ config, parts: { logger: silentLogger } });
-      stack.defer(() => server.stop());
-      await server.start();
-      return server;
-    };
-    const [guarded, open] = await Promise.all([
-      start("a", { peerListen: a, accessToken: "token" }),
-      start("b", { peerListen: b }),
-    ]);
-    const untilAnswer = (url: string, answer: RegExp) =>
-      until(`${answer}`, async () => {
-        const response = await fetch(`${url}/v1/kv/k`);
-        return answer.test(`${response.status} ${await response.text()}`);
-      });
-    await untilAnswer(guarded.url, /^401/);
-    await untilAnswer(open.url, /^503 .*--access-token-file/);
-    await guarded.stop();
-    await start("a", { peerListen: a });
-    await untilAnswer(open.url, /^404/);
-  });
-});
-
 Deno.test("assemble() keeps a lone node to its --peer-protocol, as a cluster would", async () => {
   await withNode(async (run) => {
     match((await run(["upgrade"])).stdout, /ready\ndowngrade: possible/);

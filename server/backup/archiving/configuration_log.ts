@@ -20,7 +20,7 @@ import { archivedSettings } from "../policy/inheritance.ts";
 
 type ObservedState =
   & Pick<Configuration, "backupPolicy">
-  & Pick<MetaState, "settings" | "access" | "namingKey" | "switchover">;
+  & Pick<MetaState, "settings" | "access" | "namingKey" | "retiredTokens" | "switchover">;
 
 /** Changes within one such interval share a snapshot. */
 const intervalMicros = 250_000;
@@ -52,7 +52,7 @@ export class ConfigurationLog {
   observe(state: ObservedState, version: number): void {
     const before = this.#observed;
     const isSame = state.settings === before?.settings && state.access === before.access &&
-      state.namingKey === before.namingKey &&
+      state.namingKey === before.namingKey && state.retiredTokens === before.retiredTokens &&
       JSON.stringify(state.backupPolicy) === JSON.stringify(before.backupPolicy);
     this.#observed = state;
     if (isSame) return;
@@ -65,6 +65,7 @@ export class ConfigurationLog {
       tokens: tokens.map(({ usedAtMicros: _, ...token }) => token),
       features: archivedFeatures,
       ...state.namingKey !== undefined && { namingKey: state.namingKey },
+      ...state.retiredTokens && { retiredTokens: state.retiredTokens },
     };
     const text = JSON.stringify(configuration);
     if (text === this.#text) return;

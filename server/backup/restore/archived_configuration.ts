@@ -25,6 +25,7 @@ import {
   nothingImported,
 } from "../../../sharding/backup/mod.ts";
 import { inheritedSettings, lastSnapshots } from "../policy/inheritance.ts";
+import { readRetirements, retirementsIn } from "./archived_retirements.ts";
 
 /** The recovery target whose configuration is read. */
 export interface ConfigurationRequest {
@@ -84,10 +85,14 @@ export async function readConfiguration(
     : [`quotas, cluster settings and API tokens: ${whyMissing}`];
   const { quotas } = atTarget ?? nothingImported;
   const namingKey = (newest ?? atTarget)?.namingKey;
+  const retiredTokens = request.cache === undefined
+    ? await readRetirements(request.revocationStore ?? store, [atTarget, newest])
+    : retirementsIn([atTarget, newest]);
   return {
     settings: inheritedSettings(atTarget, newest),
     quotas,
     ...isNamingKey(namingKey) && { namingKey },
+    ...retiredTokens && { retiredTokens },
     tokens,
     version: (atTarget && target?.version) ?? 0,
     tokenVersion: (newest && last?.version) ?? 0,

@@ -63,6 +63,8 @@ export class ArchivePoller {
   /** The newest version that the stored archive is known to have had. */
   #end = 0;
   #failureCount = 0;
+  /** The last survey after which a standby without data has read the retired root tokens. */
+  #retirementsAtMs = -Infinity;
   #isConfigurationDue = true;
   #seenPromotionCount = 0;
   #hasWarnedOfFlag = false;
@@ -217,8 +219,13 @@ export class ArchivePoller {
   async #importConfiguration(): Promise<void> {
     const { position } = this.#imports;
     // The import must not prolong a switchover, which ends with one anyway.
-    if (position === 0 || this.#context.pace.current === "hurried") return;
-    if (this.#isConfigurationDue) await this.#reportStall("configuration", this.#update(position));
+    if (this.#context.pace.current === "hurried") return;
+    if (!this.#isConfigurationDue) return;
+    if (position > 0) return await this.#reportStall("configuration", this.#update(position));
+    const { atMs } = this.#lastSurvey;
+    if (this.#context.node.config.hasRootToken !== true || atMs === this.#retirementsAtMs) return;
+    this.#retirementsAtMs = atMs;
+    await this.#reportStall("configuration", this.#configuration.updateRetirements());
   }
 
   async #update(position: number): Promise<undefined> {

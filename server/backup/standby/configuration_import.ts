@@ -11,9 +11,12 @@
 import { batchesOf } from "../../../storage/env/mod.ts";
 import { ArchiveError } from "../../../storage/mod.ts";
 import {
+  clusterVersion,
   type Configuration,
+  mergedRetirements,
   type MetaCommand,
   nothingImported,
+  type RetiredToken,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { archivedSettings } from "../policy/inheritance.ts";
@@ -23,6 +26,7 @@ import {
   readConfiguration,
   tokenReport,
 } from "../restore/archived_configuration.ts";
+import { readRetirements } from "../restore/archived_retirements.ts";
 import type { ReplayContext } from "./replay_context.ts";
 import type { StandbyNode } from "./standby_node.ts";
 
@@ -35,6 +39,16 @@ const finalRetryMs = 500;
 const finalRetryMsMax = 1_000;
 /** Keeps a command well below the size limit of a log entry. */
 const batchLengthMax = 262_144;
+
+/** Returns the command that adds an archive's retirements of root tokens, if the cluster lacks any and can store them. */
+export function retirementImport(
+  { config }: StandbyNode,
+  tokens: readonly RetiredToken[] = [],
+): MetaCommand | undefined {
+  const { retiredTokens: known } = config.machine.state;
+  if (clusterVersion(config) < 20 || mergedRetirements(known, tokens) === known) return undefined;
+  return { kind: "retired_tokens", tokens };
+}
 
 /** The imports of one attempt. The methods throw `ArchiveError` and `ShardError`. */
 export class ConfigurationImport {
@@ -52,11 +66,19 @@ export class ConfigurationImport {
   /** Imports the configuration of a standby. Returns `changed` if the archive has a new snapshot. */
   async update(position: number): Promise<"changed" | "unchanged"> {
     const archived = await this.#read(position, this.#cache);
+    await this.#inheritRetirements(archived);
     await this.#import(archived);
     await this.#inheritNamingKey(archived);
     if (archived.tokenVersion === this.#newestSnapshotVersion) return "unchanged";
     this.#newestSnapshotVersion = archived.tokenVersion;
     return "changed";
+  }
+
+  /** Imports only the retired root tokens, for a standby that has no data yet. */
+  async updateRetirements(): Promise<undefined> {
+    const { archive, clock } = this.#context;
+    const retiredTokens = await readRetirements(withCallTimeout(archive, clock));
+    await this.#inheritRetirements({ retiredTokens });
   }
 
   /** Makes the final import. Returns what was not restored. */
@@ -77,6 +99,7 @@ export class ConfigurationImport {
 
   /** Imports a configuration, and returns the items in which the cluster still differs from it. */
   async #importAndReport(archived: ArchivedConfiguration): Promise<readonly string[]> {
+    await this.#inheritRetirements(archived);
     await this.#import(archived);
     await this.#inheritNamingKey(archived);
     const { access, settings } = this.#node.config.machine.state;
@@ -94,6 +117,13 @@ export class ConfigurationImport {
         .map(([name]) => `the setting ${name}: ${local}`),
       ...archived.notRestored,
     ];
+  }
+
+  async #inheritRetirements(
+    { retiredTokens }: Pick<Configuration, "retiredTokens">,
+  ): Promise<void> {
+    const command = retirementImport(this.#node, retiredTokens);
+    if (command !== undefined) await this.#commit(command);
   }
 
   /** Gives unnamed tokens the IDs that own the archived leases and idempotency records. */

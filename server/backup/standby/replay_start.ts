@@ -13,7 +13,8 @@ import {
   refused,
 } from "../../../sharding/backup/mod.ts";
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
-import { noRootToken } from "./configuration_import.ts";
+import { readRetirements } from "../restore/archived_retirements.ts";
+import { noRootToken, retirementImport } from "./configuration_import.ts";
 import { catchUp } from "./shard_imports.ts";
 import type { StandbyNode } from "./standby_node.ts";
 import { findSource, type ReplayRequest } from "./standby_source.ts";
@@ -49,6 +50,12 @@ export async function startReplay(
       const newest = await newestVersion(archive.store);
       const renewedAt = firstVersionAfter(newest, shards[0].replica.versionNow);
       stored = { ...stored, renewMicros: renewedAt - source.until };
+    }
+    // A retired root token must be invalid here before the first key arrives.
+    if (node.config.hasRootToken === true) {
+      const retired = await readRetirements(archive.withLaterMetadata ?? archive.store);
+      const command = retirementImport(node, retired);
+      if (command !== undefined) await node.propose(command, options);
     }
     const change = { step: "follow", request: stored } as const;
     const outcome = await node.propose({ kind: "standby", change }, options);

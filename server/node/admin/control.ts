@@ -237,6 +237,11 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     return this.#access.refresh(options);
   }
 
+  /** Reports this node's settings again, if they have changed. */
+  reviewSettings(): void {
+    this.#reporter.review();
+  }
+
   /** The recorded key for the IDs of unnamed tokens. `onAccess` reports a change. */
   get namingKey(): string | undefined {
     return this.#parts.machine.state.namingKey;

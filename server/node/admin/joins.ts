@@ -8,11 +8,19 @@ import { jsonKind, packBody, unpackBody } from "../../../sharding/shard/rpc/grou
 import { clusterVersion } from "../../../sharding/cluster/cluster_version.ts";
 import {
   checkIntroduction,
+  type JoinFacts,
   type JoinQuestion,
+  type KeyChallenge,
   type MembershipGrant,
   whyTooOld,
 } from "../../../sharding/cluster/bootstrap/introduction.ts";
 import { idsCalled, isThread } from "../../../sharding/cluster/state/machines.ts";
+import {
+  type NodeSettings,
+  type OwnSettingsSource,
+  reportedSettings,
+} from "../../../sharding/cluster/state/member_settings.ts";
+import { fingerprintKeyOf } from "../../../sharding/cluster/settings_reporter.ts";
 import { isPlaceOf, memberOfId, memberOfName } from "../../../sharding/cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardInNeedOf } from "../../../sharding/cluster/parts.ts";
 import { goneFrom } from "../../../sharding/cluster/peer_book.ts";
@@ -22,12 +30,9 @@ import { checkMembersTable } from "./bootstrap.ts";
 
 /** What the admission of a new member uses. */
 export type JoinParts = ClusterParts & {
-  /** True if this node has a token from a flag or a file. */
-  readonly hasRootToken?: boolean;
+  readonly ownSettings?: OwnSettingsSource;
   /** Returns the reason if this node admits no new member or data thread. */
-  readonly whyJoinRefused?: (
-    facts: { readonly isThread: boolean; readonly hasApiTokens: boolean },
-  ) => string | undefined;
+  readonly whyJoinRefused?: (facts: JoinFacts) => string | undefined;
 };
 
 const joinKind = jsonKind<JoinQuestion, MembershipGrant>("join");
@@ -53,21 +58,35 @@ async function forwardJoin(
   if (removal !== undefined) {
     throw new PeerCallError("refused", `${removal} itself: join through another one`);
   }
-  const { calls, metaGroup: group, clock, machine } = parts;
-  const hasApiTokens = machine.state.access?.isClosed === true;
-  const refusal = parts.whyJoinRefused?.({ isThread: isThread(who), hasApiTokens });
-  if (refusal !== undefined) throw new PeerCallError("refused", refusal);
-  // Once there are API-issued tokens, every member requires a token.
-  if (parts.hasRootToken === true && asked.hasRootToken === false && !hasApiTokens) {
-    const why = "would serve the data of a cluster with access tokens to anyone";
-    throw new PeerCallError("refused", `${who.name} ${why}: start it with --access-token-file`);
+  const { calls, metaGroup: group, clock, machine: { state }, identity } = parts;
+  const { settings } = asked;
+  const fingerprintKey = fingerprintKeyOf(state, identity);
+  if (settings !== undefined && asked.fingerprintKey !== fingerprintKey) {
+    return packBody({ fingerprintKey } satisfies KeyChallenge);
   }
+  const refusal = parts.whyJoinRefused?.({
+    isThread: isThread(who),
+    hasApiTokens: state.access?.isClosed === true,
+    newcomer: settings && { name: who.name, role: who.role, settings },
+    members: memberSettings(parts, fingerprintKey).filter(({ name }) => name !== who.name),
+    state,
+  });
+  if (refusal !== undefined) throw new PeerCallError("refused", refusal);
   const { protocolVersion, hasThreads } = asked;
   const question = { ...who, protocolVersion, hasThreads };
   const deadlineMs = clock.monotonicMs() + joinMsMax;
   const call = { kind: isThread(who) ? threadKind : joinKind, group, question };
   // The same nonce gets the same place.
   return packBody(await calls.atLeader(call, { deadlineMs, effect: "idempotent" }));
+}
+
+/** This node's current values replace its report, which it does not have before version 20. */
+function memberSettings(parts: JoinParts, fingerprintKey: string): readonly NodeSettings[] {
+  const { machine: { state }, identity: { nodeName: name, role }, who, ownSettings } = parts;
+  const reports = reportedSettings(state);
+  const settings = isThread(who) ? undefined : ownSettings?.(fingerprintKey);
+  if (settings === undefined) return reports;
+  return [{ name, role, settings }, ...reports.filter((one) => one.name !== name)];
 }
 
 /** Adds a node. @throws {PeerCallError} `refused` if a living member has its name. */

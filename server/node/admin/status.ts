@@ -32,12 +32,17 @@ import {
   type ShardsState,
 } from "../../../sharding/cluster/state/shards_state.ts";
 import { type CopyReport, shardsView } from "../../../sharding/placement/shards_view.ts";
-import type { ReportsState } from "../../../sharding/cluster/state/member_settings.ts";
+import type {
+  OwnSettings,
+  OwnSettingsSource,
+} from "../../../sharding/cluster/state/member_settings.ts";
+import type { RootTokenState } from "../../../sharding/cluster/state/retired_tokens.ts";
 import { LagMeter } from "./view.ts";
 import { votingMembers } from "../../../sharding/cluster/state/machines.ts";
 
 /** What a {@linkcode ClusterStatus} uses. */
 export type StatusParts = ClusterParts & {
+  readonly ownSettings?: OwnSettingsSource;
   readonly replicas: {
     loadOf(groupId: number): { readonly sizeBytes: number; readonly writesPerSecond: number };
   };
@@ -95,9 +100,14 @@ export class ClusterStatus {
     };
   }
 
-  /** The settings that the members have reported. `onAccess` reports a change. */
-  get reports(): ReportsState {
+  /** The members' reports and the retired root tokens. `onAccess` reports a change. */
+  get reports(): RootTokenState {
     return this.#parts.machine.state;
+  }
+
+  /** Returns the values that this node reports. */
+  ownSettings(): OwnSettings | undefined {
+    return this.#parts.ownSettings?.(this.reports.fingerprintKey);
   }
 
   get identity(): ClusterAdmin["identity"] {

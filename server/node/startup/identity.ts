@@ -16,7 +16,7 @@ import type { Peers } from "./peer_channel.ts";
 /** The settings with which a node bootstraps or joins a cluster. */
 export type IdentityConfig = Pick<
   NodeConfig,
-  "nodeName" | "cluster" | "standalone" | "layout" | "hasRootToken"
+  "nodeName" | "cluster" | "standalone" | "layout" | "ownSettings"
 >;
 
 /** A node's stored identity, and the way in which it introduces itself in this run. */
@@ -50,7 +50,7 @@ export async function establishIdentity(
     channel,
     who: withoutEtcdUrl({ ...introduction, name }),
     layout,
-    hasRootToken: config.hasRootToken,
+    ownSettings: config.ownSettings,
     founders: cluster?.founders,
     join: cluster?.join,
     returnTo: addressesToReturnTo({ disk, dataDirectory, logger, channel, addresses }),

@@ -389,9 +389,10 @@ function overviewOf(
     const isFirst = nodes.some((first) => first.name === name);
     return [
       name,
-      isFirst ? one : { ...one, disk: null, clockProblem: null, queryPlus: undefined },
+      isFirst ? one : { ...one, disk: null, clockProblem: null },
     ] as const;
   });
+  const reports = cluster.reports && { state: cluster.reports, nowMicros: cluster.nowMicros() };
   const facts = { nodes: judged, shards, archives, told: new Map(own), links: shownLinks };
   return {
     node: config.nodeName,
@@ -412,7 +413,13 @@ function overviewOf(
       latest: latest === undefined ? null : { ...latest, lagMs: Math.round(latest.lagMs) },
     },
     archives,
-    problems: findProblems({ ...facts, tolerance, isOperator, ...certificateFacts(context) }),
+    problems: findProblems({
+      ...facts,
+      tolerance,
+      isOperator,
+      reports,
+      ...certificateFacts(context),
+    }),
   };
 }
 

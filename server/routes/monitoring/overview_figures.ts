@@ -5,6 +5,7 @@
  *
  * @module
  */
+import type { OwnSettings } from "../../node/mod.ts";
 import type { ArchiveStatus, JobTrouble } from "../../node/mod.ts";
 import type { QuotaUse } from "../../access/quotas.ts";
 import type { CertificateProblem } from "../../config/certificate_health.ts";
@@ -64,8 +65,8 @@ export interface NodeFigures extends PeerFigures {
   readonly clockProblem: string | null;
   /** Absent while syncs are fast. */
   readonly slowSyncMs?: number;
-  /** Absent on further data threads. */
-  readonly queryPlus?: string;
+  /** What it reports to the meta group. Never in a response: it has fingerprints. */
+  readonly ownSettings?: { readonly values: OwnSettings; readonly hasFingerprints: boolean };
   /** Absent on further data threads. */
   readonly certificateProblems?: readonly CertificateProblem[];
   /** The first of the credentials in use that expire soon or have expired. */
@@ -123,6 +124,7 @@ export function figuresOf(
   const exceeded = quotas.filter(({ isExceeded }) => isExceeded)
     .map(({ prefix, usedBytes, sizeBytesMax }) => ({ prefix, usedBytes, sizeBytesMax }));
   const awaitedBackup = node.archives.awaitingBackup().at(0);
+  const values = cluster.ownSettings?.();
   return {
     version: productVersion,
     protocol: peers.ownProtocol,
@@ -152,7 +154,8 @@ export function figuresOf(
     shortage: node.shortage ?? null,
     clockProblem: cluster.clockProblem ?? null,
     slowSyncMs: cluster.slowSyncMs,
-    queryPlus: config.queryPlus,
+    ownSettings: values &&
+      { values, hasFingerprints: cluster.reports?.fingerprintKey !== undefined },
     certificateProblems: node.certificates?.problems(clock.wallMicros() / 1_000),
     jobs: node.jobs?.troubles,
     standby: standbyFigures(node),

@@ -25,6 +25,7 @@ import {
 import { credentialProblems } from "./overview_credentials.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 import { brokenLinks, shardsWithoutOracle } from "./overview_peers.ts";
+import { type SettingsFacts, settingsProblems } from "./overview_settings.ts";
 import type { Tolerance } from "./overview_tolerance.ts";
 
 /** A problem, with the nodes that have it. */
@@ -50,6 +51,7 @@ export interface ClusterFacts extends BackgroundFacts {
   readonly shards: readonly ShardView[];
   readonly archives: readonly ArchiveFigures[];
   readonly tolerance?: Tolerance;
+  readonly reports?: Pick<SettingsFacts, "state" | "nowMicros">;
   /** Undefined if they were not told in time. */
   readonly links?: readonly LinkView[];
   /** Figures by the name of the node, as far as it has told them. */
@@ -176,15 +178,7 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
     const problem = expiryProblem(title, { ...facts.expiry, endMs });
     if (problem !== undefined) add(problem.code, [], problem.detail);
   }
-  const configured = [...told].filter(([, { queryPlus }]) => queryPlus !== undefined);
-  if (new Set(configured.map(([, { queryPlus }]) => queryPlus)).size > 1) {
-    const values = configured.map(([name, { queryPlus }]) => `${name} has ${queryPlus}`).sort();
-    add(
-      "settings_differ",
-      configured.map(([name]) => name).sort(),
-      `--query-plus differs between nodes: ${values.join(", ")}`,
-    );
-  }
+  if (facts.reports !== undefined) found.push(...settingsProblems({ ...facts, ...facts.reports }));
   found.push(...facts.tolerance?.problems ?? []);
   found.push(...credentialProblems(facts), ...switchoverProblems(facts), ...fencingProblems(facts));
   found.push(...standbyProblems(facts), ...quotaProblems(facts), ...jobProblems(facts, found));

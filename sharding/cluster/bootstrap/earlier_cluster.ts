@@ -13,6 +13,7 @@
 import { PeerCallError, type PeerChannel } from "../../../consensus/mod.ts";
 import type { Clock, Logger } from "../../../storage/env/mod.ts";
 import { unpackBody } from "../../shard/rpc/group_calls.ts";
+import type { NodeSettings } from "../state/member_settings.ts";
 import { ArchiveCheck, type FounderArchive } from "./archive_check.ts";
 import type { MembersQuestion } from "./members_question.ts";
 
@@ -26,6 +27,8 @@ export interface BootstrapChecks {
   readonly replacedIds?: readonly string[];
   /** The operator declares that an unreadable archive has no earlier cluster. */
   readonly isFirstStart?: boolean;
+  /** Returns why the coordinator must not accept a founder's settings beside those of the others. */
+  whyRefused?(founder: NodeSettings, others: readonly NodeSettings[]): string | undefined;
 }
 
 /** The recovery step for a cluster that has surviving members. */

@@ -62,11 +62,13 @@ import {
   type ClaimAnswer,
   identityOf,
   type JoinQuestion,
+  type KeyChallenge,
   type MembershipGrant,
   type WhoAnswer,
   whyTooOld,
 } from "./introduction.ts";
 import type { Member, MemberIntroduction } from "../state/member.ts";
+import type { NodeSettings, OwnSettingsSource } from "../state/member_settings.ts";
 import { isPlaceOf } from "../state/meta_state.ts";
 import { membersIn } from "./returning_node.ts";
 import { layoutFrom, layoutText, type ShardLayout } from "../state/shard_layout.ts";
@@ -94,7 +96,7 @@ export interface FoundingConfig {
   readonly layout?: Partial<ShardLayout>;
   /** Set to join a cluster: the peer address of any member. */
   readonly join?: string;
-  readonly hasRootToken?: boolean;
+  readonly ownSettings?: OwnSettingsSource;
   /** Set to come back after a loss of data: the cluster, and peer addresses that its members have had. */
   readonly returnTo?: { readonly clusterId: string; readonly addresses: readonly string[] };
   /** Aborted when the node stops. */
@@ -189,6 +191,7 @@ async function claimPlace(
     layout: layoutText(layoutFrom(config.layout)),
     protocol: config.channel.ownProtocol,
     protocolMax: protocolVersionMax,
+    settings: config.ownSettings?.(),
   };
   const earlier = new EarlierCluster(config, config.bootstrap);
   const coordinator = sorted[0].name === who.name
@@ -347,7 +350,7 @@ async function joinThrough(
 
 /** Asks a member once to let this node join. @returns The error if it does not. */
 async function askJoin(
-  { channel, clock, disk, directory, returnTo, hasRootToken }: FoundingConfig,
+  { channel, clock, disk, directory, returnTo, ownSettings }: FoundingConfig,
   address: string,
   who: MemberIntroduction,
 ): Promise<MembershipGrant | Error> {
@@ -357,13 +360,18 @@ async function askJoin(
     if (found && unpackBody<WhoAnswer>(found).clusterId !== returnTo.clusterId) {
       return new Error("it is not in this node's cluster; only an empty directory joins another");
     }
-    const question: JoinQuestion = {
-      ...who,
-      protocolVersion: protocolVersionMax,
-      ...disk.exists(threadsDirectory(directory)) && { hasThreads: true },
-      hasRootToken,
+    const join = async (fingerprintKey?: string): Promise<MembershipGrant | KeyChallenge> => {
+      const question: JoinQuestion = {
+        ...who,
+        protocolVersion: protocolVersionMax,
+        ...disk.exists(threadsDirectory(directory)) && { hasThreads: true },
+        ...who.machine === undefined && { settings: ownSettings?.(fingerprintKey), fingerprintKey },
+      };
+      return unpackBody(await channel.ask(address, "join", packBody(question), { deadlineMs }));
     };
-    return unpackBody(await channel.ask(address, "join", packBody(question), { deadlineMs }));
+    const first = await join();
+    const answer = "fingerprintKey" in first ? await join(first.fingerprintKey) : first;
+    return "fingerprintKey" in answer ? new Error("the cluster is being created") : answer;
   } catch (error) {
     if (!isCallFailure(error)) throw error;
     return error;
@@ -387,7 +395,7 @@ class Coordinator {
   readonly #names: readonly string[];
   readonly #list: string;
   readonly #earlier: EarlierCluster;
-  readonly #claims = new Map<string, { who: MemberIntroduction; protocol: number }>();
+  readonly #claims = new Map<string, Pick<Claim, "who" | "settings"> & { protocol: number }>();
   #making: Promise<NodeIdentity> | undefined;
   #hasGivenUp = false;
 
@@ -441,7 +449,10 @@ class Coordinator {
         `${this.#config.who.name} is no longer the bootstrap coordinator`,
       );
     }
-    if (this.#making === undefined) this.#claims.set(who.name, { who, protocol });
+    if (this.#making === undefined) {
+      this.#claims.set(who.name, { who, protocol, settings: claim.settings });
+      this.#compareSettings(who.name);
+    }
     if (!this.#earlier.isRuledOut) this.withdraw(this.#config);
     const missing = this.#names.filter((name) => !this.#claims.has(name));
     if (missing.length > 0) return { missing };
@@ -454,6 +465,29 @@ class Coordinator {
     this.#making ??= this.#make();
     const identity = await this.#making;
     return { missing, grant: grantOf(identity, claim) };
+  }
+
+  /**
+   * Drops the claims whose settings do not fit those of the others. Their founders learn why when they claim again.
+   *
+   * @throws {PeerCallError} `other_founders` if that of the caller is among them.
+   */
+  #compareSettings(caller: string): void {
+    const founders = [...this.#claims.values()].flatMap((
+      { who: { name, role }, settings },
+    ): NodeSettings[] => settings === undefined ? [] : [{ name, role, settings }]);
+    const reasons = new Map(
+      founders.map((
+        one,
+      ) => [
+        one.name,
+        this.#config.bootstrap?.whyRefused?.(one, founders.filter((other) => other !== one)),
+      ]),
+    );
+    for (const [name, reason] of reasons) if (reason !== undefined) this.#claims.delete(name);
+    const reason = reasons.get(caller);
+    if (reason === undefined) return;
+    throw new PeerCallError("other_founders", `Cannot bootstrap the cluster: ${reason}`);
   }
 
   async #make(): Promise<NodeIdentity> {

@@ -13,6 +13,8 @@ import {
   type MemberRole,
   memberRoles,
 } from "../state/member.ts";
+import type { NodeSettings, OwnSettings } from "../state/member_settings.ts";
+import type { RootTokenState } from "../state/retired_tokens.ts";
 import { layoutFrom, type ShardLayout } from "../state/shard_layout.ts";
 import { firstShards } from "../state/shards_state.ts";
 
@@ -32,8 +34,25 @@ export interface JoinQuestion extends MemberIntroduction {
   readonly protocolVersion: number;
   /** Set if the folders of its further threads are there. Otherwise they are lost with the member that it was. */
   readonly hasThreads?: true;
-  /** Release 0.6.0 does not send it. */
-  readonly hasRootToken?: boolean;
+  /** Release 0.6.0 sends neither its settings nor the key of their fingerprints. */
+  readonly settings?: OwnSettings;
+  readonly fingerprintKey?: string;
+}
+
+/** The response to a `join` whose fingerprints need another key. */
+export interface KeyChallenge {
+  readonly fingerprintKey: string;
+}
+
+/** What a member knows when it judges a node that wants to join. */
+export interface JoinFacts {
+  readonly isThread: boolean;
+  readonly hasApiTokens: boolean;
+  /** Absent for a data thread, and for a node of release 0.6.0. */
+  readonly newcomer?: NodeSettings;
+  /** The other members whose settings are known. */
+  readonly members: readonly NodeSettings[];
+  readonly state: RootTokenState;
 }
 
 /** The claim of a founder to its place. */
@@ -46,6 +65,8 @@ export interface Claim {
   /** The protocol that it offers, and the highest of its release. Release 0.6.0 sends neither. */
   readonly protocol?: number;
   readonly protocolMax?: number;
+  /** Its settings, without fingerprints. Release 0.6.0 does not send them. */
+  readonly settings?: OwnSettings;
 }
 
 /** The place of a new member. */

@@ -42,7 +42,7 @@ import {
 } from "../../../storage/env/mod.ts";
 import { asStorageError, StorageError } from "../../../storage/mod.ts";
 import type { AuditSeal } from "../state/access_state.ts";
-import { groupDirectory, metaGroupId } from "./data_folder.ts";
+import { type DataFolder, groupDirectory, metaGroupId } from "./data_folder.ts";
 import { protocolOf } from "./identity.ts";
 import type { AdminOutcome } from "../state/member.ts";
 import {
@@ -268,6 +268,11 @@ export function readMetaFile(disk: Disk, directory: string): MetaFile | undefine
   const path = `${directory}/${fileName}`;
   if (!disk.exists(path)) return undefined;
   return parse(decoder.decode(readFile(disk, path)), path, disk.keys);
+}
+
+/** Returns the state that a data folder has stored, if any. @throws {StorageError} */
+export function storedMetaState({ disk, dataDirectory }: DataFolder): MetaState | undefined {
+  return readMetaFile(disk, groupDirectory(dataDirectory, metaGroupId))?.state;
 }
 
 /** Returns the seals of the audit that a data folder has stored. @throws {StorageError} */

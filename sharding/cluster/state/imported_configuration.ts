@@ -15,6 +15,7 @@ import {
 } from "./access_state.ts";
 import type { PolicyHandover } from "./archive_state.ts";
 import { type ClusterSettings, clusterSettingsDefault } from "./member.ts";
+import type { RetiredToken } from "./retired_tokens.ts";
 
 /** The part of the meta state that is archived. */
 export interface Configuration {
@@ -25,6 +26,8 @@ export interface Configuration {
   readonly features?: readonly string[];
   /** See `MetaState`. Absent in archives of earlier releases. */
   readonly namingKey?: string;
+  /** Only in snapshots. The command `retired_tokens` imports them. */
+  readonly retiredTokens?: readonly RetiredToken[];
   /** Only in snapshots, since release 0.5.0. An import carries it as the setting `policyHandover`. */
   readonly backupPolicy?: PolicyHandover;
 }

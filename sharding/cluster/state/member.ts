@@ -64,8 +64,6 @@ export interface Member extends MemberIntroduction {
   readonly isRemoving?: true;
   /** The end of its log at its last start: see `log_ends.ts`. Absent until the node has taken part. */
   readonly logEnd?: number;
-  /** Whether it had a root token at its last start. Announced since version 20. */
-  readonly hasRootToken?: boolean;
 }
 
 /** The current part of a member in the data group. */

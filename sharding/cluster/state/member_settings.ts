@@ -19,8 +19,13 @@ export type OwnValue = string | number | boolean | readonly string[];
 /** The values of one node by the name of the setting. A setting that does not apply to the node is absent. */
 export type OwnSettings = Readonly<Record<string, OwnValue>>;
 
-/** Returns the current values of this node. Without a key, it leaves out the fingerprints of secrets. */
+/** Returns the current values of this node. Without a key, the fingerprints of secrets are empty. */
 export type OwnSettingsSource = (fingerprintKey?: string) => OwnSettings;
+
+/** A node with its values. */
+export interface NodeSettings extends Pick<Member, "name" | "role"> {
+  readonly settings: OwnSettings;
+}
 
 /** The part of the meta state with the reports. Known since version 20. */
 export interface ReportsState {
@@ -62,6 +67,19 @@ export function reportedValues(
   return reportingMembers(state).map((member) => (
     { member, value: state.memberSettings?.[member.nodeId]?.[name] }
   ));
+}
+
+/** Returns the members that have reported, with their values. */
+export function reportedSettings(state: ReportsState): readonly NodeSettings[] {
+  return reportingMembers(state).flatMap(({ name, role, nodeId }) => {
+    const settings = state.memberSettings?.[nodeId];
+    return settings === undefined ? [] : [{ name, role, settings }];
+  });
+}
+
+/** Tells whether a node's operator has turned off the protection of a setting on purpose. */
+export function allowsWeaker({ allowWeaker }: OwnSettings, name: string): boolean {
+  return typeof allowWeaker === "object" && allowWeaker.includes(name);
 }
 
 /** Applies a report. Returns undefined if it is outdated, or its sender is not a member. */

@@ -42,12 +42,7 @@ import {
   type MemberIntroduction,
   withoutEtcdUrl,
 } from "./member.ts";
-import {
-  type ReportCommand,
-  type ReportsState,
-  withoutFormerReports,
-  withReport,
-} from "./member_settings.ts";
+import { type ReportCommand, withoutFormerReports, withReport } from "./member_settings.ts";
 import {
   type PlacementChange,
   withHolder,
@@ -62,6 +57,13 @@ import {
   startedReconciliation,
   withReconciliationChange,
 } from "./reconciliation_state.ts";
+import {
+  mergedRetirements,
+  type RetirementImport,
+  type RootTokenState,
+  withListedTokens,
+  withRetirements,
+} from "./retired_tokens.ts";
 import {
   type Recovery,
   shardIdOf,
@@ -83,7 +85,7 @@ export interface LinkToken {
 }
 
 /** The replicated state. Plain data, stored and sent as JSON. */
-export interface MetaState extends RoleState, ReportsState {
+export interface MetaState extends RoleState, RootTokenState {
   /** Empty until the cluster is created. */
   readonly clusterId: string;
   /** Its last IDs before forced recoveries. Releases before 0.6.0 add none, so no command may depend on them. */
@@ -180,7 +182,7 @@ export type MetaCommand =
     readonly protocol?: number;
   }
   | JoinCommand
-  | Arrival & Pick<Member, "nodeId" | "logEnd" | "hasRootToken"> & { readonly kind: "announce" }
+  | Arrival & Pick<Member, "nodeId" | "logEnd"> & { readonly kind: "announce" }
   | Arrival & { readonly kind: "expect" }
   | {
     readonly kind: "remove";
@@ -220,6 +222,7 @@ export type MetaCommand =
   | RoleCommand
   /** Known since version 20. */
   | ReportCommand
+  | RetirementImport
   /** Known since version 7 of the peers' protocol. */
   | { readonly kind: "shards"; readonly change: ShardsChange }
   /** Known since version 9. */
@@ -314,7 +317,7 @@ export function restoredMetaState(
   { windowEnd, restoredTimeline, atMicros }:
     & Pick<MetaState, "windowEnd" | "restoredTimeline">
     & Pick<ClusterEvent, "atMicros">,
-  { settings, quotas, tokens, namingKey }: Configuration = {
+  { settings, quotas, tokens, namingKey, retiredTokens }: Configuration = {
     ...nothingImported,
     tokens: [],
   },
@@ -328,6 +331,7 @@ export function restoredMetaState(
     settings,
     ...quotas.length + tokens.length > 0 && { access },
     ...namingKey !== undefined && { namingKey },
+    ...retiredTokens && { retiredTokens },
   };
   return withEvent(state, text("restored", "", reason), atMicros);
 }
@@ -359,7 +363,10 @@ export interface MetaApplied {
 /** Applies a command. @param atMicros The time in the header of its log entry. */
 export function applyMeta(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
   try {
-    const result = withoutStaleRemoval(state, withReports(applied(state, command, atMicros)));
+    const result = withoutStaleRemoval(
+      state,
+      withReports(state, applied(state, command, atMicros), atMicros),
+    );
     const layoutRecord = layoutRecordAfter(command, { before: state, after: result.state });
     return layoutRecord ? { ...result, state: { ...result.state, layoutRecord } } : result;
   } catch (error) {
@@ -368,8 +375,15 @@ export function applyMeta(state: MetaState, command: MetaCommand, atMicros: numb
   }
 }
 
-function withReports({ state, outcome }: MetaApplied): MetaApplied {
-  return { state: withoutFormerReports(state), outcome };
+/** Drops the reports of former members, and retires the root tokens that a report or their removal makes due. */
+function withReports(before: MetaState, result: MetaApplied, atMicros: number): MetaApplied {
+  const current = withoutFormerReports(result.state);
+  if (current.memberSettings === before.memberSettings) return result;
+  const { state, retired } = withRetirements(current, atMicros);
+  const events = retired.map(({ id, name }) =>
+    text("settings", "", `the root token ${name || "without a name"} was retired, with ID ${id}`)
+  );
+  return { ...result, state: events.reduce((all, one) => withEvent(all, one, atMicros), state) };
 }
 
 /** Cancels a pending removal once another voter is gone: the cluster may no longer be able to spare the member. */
@@ -432,10 +446,16 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return join(state, command, atMicros);
     case "announce":
       return announce(state, command);
-    case "report":
-      return done(
-        withReport(state, command, atMicros) ?? refused("changing", "The report is outdated"),
-      );
+    case "report": {
+      const reported = withReport(state, command, atMicros);
+      if (reported === undefined) refused("changing", "The report is outdated");
+      return done(withListedTokens(reported, command.nodeId));
+    }
+    case "retired_tokens":
+      return done({
+        ...state,
+        retiredTokens: mergedRetirements(state.retiredTokens, command.tokens),
+      });
     case "expect":
       return expect(state, command, atMicros);
     case "event": {
@@ -727,7 +747,7 @@ function firstThreadOf(state: MetaState, { name, role, machine = "" }: MemberInt
 
 function announce(
   state: MetaState,
-  { nodeId, who, goneIds, logEnd, hasRootToken }: Extract<MetaCommand, { kind: "announce" }>,
+  { nodeId, who, goneIds, logEnd }: Extract<MetaCommand, { kind: "announce" }>,
 ): MetaApplied {
   const known = memberOfId(state, nodeId);
   if (known === undefined || known.nonce !== who.nonce) {
@@ -739,7 +759,6 @@ function announce(
     ...withoutEtcdUrl(known),
     ...{ zone, peerAddress, apiUrl, logEnd: logEnd ?? known.logEnd },
     ...etcdUrl !== undefined && { etcdUrl },
-    ...hasRootToken !== undefined && { hasRootToken },
   };
   return done(withMember(state, announced), nodeId);
 }

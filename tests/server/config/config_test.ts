@@ -23,6 +23,7 @@ function sample(field: ConfigField): string {
   if (field.name === "partitionKey") return "segments=2";
   if (["archive", "follow"].includes(field.name)) return "file:///backup";
   if (field.name === "replaceCluster") return "any";
+  if (field.name === "reinstateToken") return "a-1";
   if (field.name === "httpWorkers") return "2";
   if (field.name === "cluster") return "node1=h:1,node2=h:2";
   return ["advertise", "etcdAdvertise", "corsOrigin"].includes(field.name)

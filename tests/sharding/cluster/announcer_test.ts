@@ -73,23 +73,3 @@ Deno.test("Announcer keeps, changes or removes an etcd URL while a member is dow
     deepEqual([posted, own().etcdUrl, "etcdUrl" in own()], [[url], url, url !== undefined]);
   }
 });
-
-Deno.test("Announcer publishes a root token only once the cluster has version 20", async () => {
-  const cluster = await FakeCluster.open([member(1, { apiUrl: "old" }), member(2)]);
-  const mark = { version: 19 };
-  const posted: (boolean | undefined)[] = [];
-  const running = new Announcer({
-    parts: { ...cluster.parts, mark, hasRootToken: true },
-    post: (command) => {
-      if (command.kind === "announce") posted.push(command.hasRootToken);
-      cluster.apply(command);
-      return Promise.resolve({ isDone: true });
-    },
-  }).run();
-  await cluster.pass(5_000);
-  deepEqual(posted, [undefined]);
-  mark.version = 20;
-  await cluster.pass(2_000);
-  await running;
-  deepEqual(posted, [undefined, true]);
-});

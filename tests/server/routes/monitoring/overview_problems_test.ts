@@ -95,15 +95,6 @@ Deno.test("findProblems() tells a full disk from one that fills, and an archive 
   deepEqual(codesOf({ archives: [{ ...archive, rpoMs: 61_000 }] }), ["archive_late "]);
 });
 
-Deno.test("findProblems() reports nodes that disagree about --query-plus", () => {
-  const codesFor = (...values: (string | undefined)[]) =>
-    codesOf({
-      told: new Map(values.map((queryPlus, at) => [`n${at}`, { ...figures, queryPlus }])),
-    });
-  deepEqual(codesFor("space", undefined, "space"), []);
-  deepEqual(codesFor("space", undefined, "auto"), ["settings_differ n0,n2"]);
-});
-
 Deno.test("findProblems() reports the certificates of reachable and unreachable nodes", () => {
   const certificateProblems = [{ code: "certificate_expiring", detail: "" }] as const;
   const invalidCertificates = new Map([["node2", "expired at noon"]]);
