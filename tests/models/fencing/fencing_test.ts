@@ -3,6 +3,11 @@ import { explore, type Model } from "../shards/explore.ts";
 import { expiry, type Mistake as ExpiryMistake, mistakes as expiryMistakes } from "./expiry.ts";
 import { fencing, type Mistake, mistakes } from "./fencing.ts";
 import {
+  lateRecord,
+  type Mistake as LateMistake,
+  mistakes as lateMistakes,
+} from "./late_record.ts";
+import {
   type Mistake as OrderMistake,
   mistakes as orderMistakes,
   recordOrder,
@@ -39,6 +44,14 @@ Deno.test("the model of record order holds", () => assertFinds(recordOrder(), un
 for (const [mistake, expected] of Object.entries(orderMistakes)) {
   Deno.test(`the model of record order detects ${mistake}`, () => {
     assertFinds(recordOrder(mistake as OrderMistake), expected);
+  });
+}
+
+Deno.test("the model of late records holds", () => assertFinds(lateRecord(), undefined));
+
+for (const [mistake, expected] of Object.entries(lateMistakes)) {
+  Deno.test(`the model of late records detects ${mistake}`, () => {
+    assertFinds(lateRecord(mistake as LateMistake), expected);
   });
 }
 
