@@ -10,6 +10,9 @@ export { Node } from "./node.ts";
 export { archivedKeys, planArchiveRead } from "../backup/restore/archived_keys.ts";
 export * from "../backup/restore/archived_writes.ts";
 export { restoreFolder, traceRestore } from "../backup/restore/restored_folder.ts";
+export { planRecovery, type RecoveryPlan } from "../backup/fencing/recovery_plan.ts";
+export { unfencedRefusal } from "../backup/standby/unfenced_refusal.ts";
+export { dismissUnlisted } from "../backup/standby/unlisted_clusters.ts";
 export { untracedRestoreWarning } from "../../storage/mod.ts";
 export {
   type ArchivedConfiguration,

@@ -34,6 +34,7 @@ const layouts: readonly (readonly RegExp[])[] = [
   `past/${timeline}[.]json`,
   `past/${timeline}-${version}-[0-9a-z]+[.]restored`,
   `promoted/${timeline}-[0-9]+[.]json`,
+  "promoted/[0-9A-Za-z-]+[.]named",
   `standby/[0-9a-z]+-${version}-${timeline}-${version}-(?:held|current)`,
   "revoked/[0-9a-f]{16}",
   `check/${version}`,

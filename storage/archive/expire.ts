@@ -26,6 +26,7 @@ import {
   type StoredObject,
 } from "./object_store.ts";
 import { pendingLogsIn } from "./pending_log.ts";
+import { deleteRestoreTraces } from "./restore_traces.ts";
 import {
   findRoute,
   isBaseBackup,
@@ -111,6 +112,8 @@ export async function expireTimelines(request: ExpireRequest): Promise<ExpireOut
   const expiredTimelines: string[] = [];
   /** The oldest consecutive timelines that have expired, whose records can be deleted. Oldest first. */
   let emptied: readonly string[] = [];
+  /** By timeline, the version up to which its log is deleted. */
+  const logStarts = new Map<string, number>();
   for (const timeline of survey.timelines) {
     const { name, objects, whyInUse } = timeline;
     const routes = needs.filter(({ folders }) => folders.includes(`${name}/`)).map((need) =>
@@ -118,12 +121,22 @@ export async function expireTimelines(request: ExpireRequest): Promise<ExpireOut
     );
     const isExpired = whyInUse === undefined && routes.length === 0;
     emptied = isExpired ? [name, ...emptied] : [];
+    if (!whyInUse) logStarts.set(name, Math.min(...routes.map(({ reached }) => reached)));
     if (objects.length === 0) continue;
     if (isExpired) expiredTimelines.push(name);
     if (whyInUse) retained.push(`timeline ${name} may belong to a running cluster: ${whyInUse}`);
     else obsolete = obsolete.concat(isExpired ? objects : objectsBefore(timeline, routes));
   }
   const deletion = await deleteObjects(obsolete, request);
+  if (!request.isDryRun) {
+    const goneIds = survey.records.filter(({ name }) => emptied.includes(name))
+      .map(({ clusterId }) => clusterId);
+    await deleteRestoreTraces(
+      survey.store,
+      ({ timeline, at, clusterId }) =>
+        at <= (logStarts.get(timeline) ?? 0) || goneIds.includes(clusterId),
+    );
+  }
   // Records go last, because the next run finds a timeline only through the records of all later ones.
   for (const name of request.isDryRun ? [] : emptied) {
     await deleteTimelineRecord(survey.store, name);

@@ -39,6 +39,8 @@ export interface PromotionRecord {
   readonly isFromCopy?: true;
   /** Set by a forced recovery: the recovered node. If that still runs in the old cluster, a copy of it was recovered. */
   readonly survivorId?: number;
+  /** Where the related timelines ended when the takeover was first recorded. Those before `promotedAt` are left out. */
+  readonly ends?: Readonly<Record<string, number>>;
 }
 
 const recordCountMax = 1_000;

@@ -1,19 +1,20 @@
 /**
  * The empty objects with which a restore makes its new cluster known, so that a takeover can name a cluster that never
- * writes to this archive.
+ * writes to this archive, and those which show that an operator has been told of a cluster.
  *
  * ```
  * past/<source timeline>-<time>-<cluster id>.restored
+ * promoted/<key>.named
  * ```
  *
- * They are in a directory that already exists, because a restore may run as another user than the cluster. Releases
- * before 0.7.0 ignore them. All functions throw `ArchiveError`.
+ * The traces are in a directory that already exists, because a restore may run as another user than the cluster.
+ * Releases before 0.7.0 ignore both kinds. All functions throw `ArchiveError`.
  *
  * @module
  */
+import { deleteWithCopy } from "./metadata_object.ts";
 import { ignoreArchiveError, type ObjectStore } from "./object_store.ts";
 import { parseVersionName, versionName } from "./segment.ts";
-import { silenceMicrosMax } from "./standby_positions.ts";
 
 /** A cluster that was made from a timeline. */
 export interface ClusterTrace {
@@ -25,22 +26,15 @@ export interface ClusterTrace {
 
 /** What a restore says if it cannot leave a trace. */
 export const untracedRestoreWarning: string =
-  "the restore is not recorded in the archive, so a promotion does not know of this cluster " +
-  "until it archives there";
+  "the restore is not recorded in the archive, so a takeover does not know of this cluster " +
+  "until it archives there. Recording it needs write access to past/*.restored, and is not " +
+  "possible with --archive-as-of";
 
 const namePattern = /^past\/(.+)-([\dT.]+)-([0-9a-z]+)\.restored$/;
 
-/** Adds a trace, and deletes those that its timeline has outlived by a week. @param restoredTo The target of the restore. */
-export async function putRestoreTrace(
-  store: ObjectStore,
-  trace: ClusterTrace,
-  restoredTo: number,
-): Promise<void> {
-  await store.put(nameOf(trace), new Uint8Array());
-  for (const old of await restoreTraces(store).catch(ignoreArchiveError) ?? []) {
-    if (old.timeline !== trace.timeline || old.at + silenceMicrosMax >= restoredTo) continue;
-    await store.delete(nameOf(old)).catch(ignoreArchiveError);
-  }
+/** Adds a trace. */
+export function putRestoreTrace(store: ObjectStore, trace: ClusterTrace): Promise<void> {
+  return store.put(nameOf(trace), new Uint8Array());
 }
 
 /** Lists the traces. */
@@ -52,6 +46,37 @@ export async function restoreTraces(store: ObjectStore): Promise<ClusterTrace[]>
   });
 }
 
+/** Deletes some traces, and their markers. */
+export async function deleteRestoreTraces(
+  store: ObjectStore,
+  isObsolete: (trace: ClusterTrace) => boolean,
+): Promise<void> {
+  const obsolete = (await restoreTraces(store)).filter(isObsolete);
+  if (obsolete.length === 0) return;
+  const named = await namedKeys(store);
+  for (const trace of obsolete) {
+    await deleteWithCopy(store, nameOf(trace));
+    if (!named.has(trace.clusterId)) continue;
+    // A standby may not delete under `promoted/`, and a marker without its trace has no effect.
+    await deleteWithCopy(store, markerOf(trace.clusterId)).catch(ignoreArchiveError);
+  }
+}
+
+/** Records that no takeover needs to name a cluster again. @param key For a restored cluster, its ID. */
+export function putNamedMarker(store: ObjectStore, key: string): Promise<void> {
+  return store.put(markerOf(key), new Uint8Array());
+}
+
+/** Lists the keys of all markers. */
+export async function namedKeys(store: ObjectStore): Promise<ReadonlySet<string>> {
+  const objects = await store.list("promoted/");
+  return new Set(objects.flatMap(({ name }) => /^promoted\/(.+)\.named$/.exec(name)?.[1] ?? []));
+}
+
 function nameOf({ timeline, at, clusterId }: ClusterTrace): string {
   return `past/${timeline}-${versionName(at)}-${clusterId}.restored`;
+}
+
+function markerOf(key: string): string {
+  return `promoted/${key}.named`;
 }

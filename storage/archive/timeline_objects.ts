@@ -11,8 +11,9 @@ import { listCopied } from "./metadata_copies.ts";
 import { deleteWithCopy } from "./metadata_object.ts";
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
 import { pendingLogsIn } from "./pending_log.ts";
+import { deleteRestoreTraces } from "./restore_traces.ts";
 import { isBaseBackup, newestEndOf, parseSegmentName, segmentName } from "./segment.ts";
-import { deleteTimelineRecord, longTermNameOf } from "./timeline.ts";
+import { deleteTimelineRecord, getTimelineRecord, longTermNameOf } from "./timeline.ts";
 
 /** The objects of a timeline, without its long-term backups. */
 export interface TimelineObjects {
@@ -114,6 +115,13 @@ export async function dropTimeline(
   // A long-term backup that crosses a promotion has a folder in each of the timelines.
   for (const part of isLongTerm ? histories.get(folder)?.slice(0, -1) ?? [] : []) {
     objects = objects.concat((await listTimeline(store, part.folder)).objects);
+  }
+  if (!isDryRun && !isLongTerm) {
+    const writerId = (await getTimelineRecord(store, timeline))?.clusterId;
+    await deleteRestoreTraces(
+      store,
+      (trace) => trace.timeline === timeline || trace.clusterId === writerId,
+    );
   }
   if (!isDryRun) await deleteTimelineRecord(store, timeline);
   return await deleteObjects(objects, request);

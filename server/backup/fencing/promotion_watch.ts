@@ -13,9 +13,11 @@ import { type Clock, errorText, withTimeLimit } from "../../../storage/env/mod.t
 import {
   ArchiveError,
   getPromotion,
+  ignoreArchiveError,
   listSegments,
   type ObjectStore,
   type PromotionRecord,
+  restoreTraces,
   wrapStore,
 } from "../../../storage/mod.ts";
 import {
@@ -27,6 +29,7 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { abortableStore } from "../abortable_store.ts";
+import { countEarlierTakeovers } from "./earlier_takeovers.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import { adoptRecord, countRecords, isCounted, lineageOf } from "../restore/lineage_records.ts";
 import { isLaterTakeover, isTimelineOf } from "../standby/takeover_order.ts";
@@ -58,6 +61,8 @@ const attemptCount = 3;
 const retryMs = 150;
 /** Uploads rely on a check for this long. */
 const freshMs = 5_000;
+/** The time that a restored cluster spends on the proof that a takeover has preceded it. */
+const orderingMsMax = 15_000;
 
 /** Watches the timelines of a cluster in one archive. */
 export class PromotionWatch {
@@ -73,6 +78,8 @@ export class PromotionWatch {
   readonly #startedAt: number;
   #running: Promise<void> | undefined;
   #finding: UndecidedPromotion | undefined;
+  /** True while it is open whether a record has preceded the restore of this cluster. */
+  #isOrdering = false;
   /** By timeline, the number of the last record that a check has passed over. */
   readonly #passedNumbers = new Map<string, number>();
   /** The start of the running check, or the last response of the archive since. */
@@ -122,7 +129,7 @@ export class PromotionWatch {
   /** True while a record has no decision, and this node would fence the cluster. */
   get isFencePending(): boolean {
     const { finding } = this;
-    return finding !== undefined && finding.keptArchiving !== true;
+    return this.#isOrdering || (finding !== undefined && finding.keptArchiving !== true);
   }
 
   /** The time since the last check; Infinity if it failed, or was followed by an outage. */
@@ -188,6 +195,10 @@ export class PromotionWatch {
     return this.#node.record.state.fencing?.decidedCounts?.[timeline] ?? 0;
   }
 
+  #passedCount(timeline: string): number {
+    return Math.max(this.#decidedCount(timeline), this.#passedNumbers.get(timeline) ?? 0);
+  }
+
   async #check(): Promise<void> {
     const { clock, signal } = this.#node;
     if (this.#archive === undefined && this.#unlisted === undefined) return;
@@ -249,9 +260,8 @@ export class PromotionWatch {
   async #read(store: ObjectStore): Promise<void> {
     const { clock } = this.#node;
     const [archive, target, unlisted] = [this.#archive, this.target, this.#unlisted];
-    if ((archive ?? unlisted) === undefined || !this.#ownsTimeline || this.finding !== undefined) {
-      return;
-    }
+    if ((archive ?? unlisted) === undefined || !this.#ownsTimeline) return;
+    if (this.finding !== undefined || this.#isOrdering) return;
     const elapsedMs = stopwatch(clock);
     const timelines = archive === undefined ? [] : watchedTimelines(archive);
     // Earlier checks prove nothing about a predecessor that the cluster has only just found in the archive.
@@ -271,13 +281,58 @@ export class PromotionWatch {
       }
     }
     const adopted = unlisted && await this.#readLineage(store, unlisted);
-    if (adopted !== undefined) return await this.#investigate(adopted);
+    if (unlisted !== undefined && adopted !== undefined) {
+      const restoredAt = this.#node.machine.state.events.find(({ kind }) => kind === "restored")
+        ?.atMicros;
+      // A record that an earlier check has not seen is certainly later than the restore.
+      const mayBeEarlier = restoredAt !== undefined && !unlisted.isPromoted &&
+        this.#history.isEmpty;
+      return await (mayBeEarlier
+        ? this.#order(adopted, { ...unlisted, restoredAt })
+        : this.#investigate(adopted));
+    }
     // An unmounted directory has no records either.
     await requireArchive(store, target, archive?.knownPast);
     // A read that an outage has delayed does not count as a check, or the history would hide that outage.
     const isCurrent = elapsedMs() < checkMsMax || this.#isSlow;
     if (this.#node.wasSuspended()) this.noteOutage();
     if (isCurrent) this.#history.noteCheck(clock.monotonicMs(), clock.wallMicros() / 1_000);
+  }
+
+  /** Passes over the records that the restore has missed in an outdated copy, and investigates the next. */
+  async #order(
+    adopted: FoundPromotion,
+    { restoredAt, ...unlisted }: Unlisted & { readonly restoredAt: number },
+  ): Promise<void> {
+    const { clock, signal, machine } = this.#node;
+    if (this.#isOrdering) return;
+    this.#isOrdering = true;
+    const ended = new AbortController();
+    const store = abortableStore(abortableStore(this.#store, ended.signal), signal);
+    const doubt = { isOrderUnknown: true } as const;
+    const findNext = async (): Promise<readonly FoundPromotion[]> => {
+      const ownIds = clusterIdsOf(machine.state);
+      // A restore that has left its trace here has counted the records here.
+      const traces = await restoreTraces(store);
+      if (traces.some(({ clusterId }) => ownIds.includes(clusterId))) return [adopted];
+      const counts = await countEarlierTakeovers(store, {
+        ...{ clock, signal, restoredAt },
+        related: await lineageOf(store, machine.state),
+        passedCount: (timeline) => this.#passedCount(timeline),
+      });
+      for (const [timeline, count] of counts) this.#pass(timeline, count);
+      const next = await this.#readLineage(store, unlisted);
+      return next === undefined ? [] : [{ ...next, ...doubt }];
+    };
+    try {
+      const finding = findNext().catch(ignoreArchiveError);
+      const [next] = await withTimeLimit(finding, { clock, limitMs: orderingMsMax }) ??
+        [{ ...adopted, ...doubt }];
+      if (next !== undefined) await this.#investigate(next);
+    } finally {
+      ended.abort(new ArchiveError("store_unavailable", "The check has taken too long"));
+      this.#isOrdering = false;
+    }
   }
 
   /** Returns the earliest record in the lineage that needs a decision. Its takeover's other records then need none. */
@@ -296,8 +351,7 @@ export class PromotionWatch {
       ownIds.includes(successorId) && promotedAt === state.standby?.parent?.promotedAt;
     const found = await Promise.all(related.map(async (one): Promise<FoundPromotion[]> => {
       const timeline = one.name;
-      const count = Math.max(this.#decidedCount(timeline), this.#passedNumbers.get(timeline) ?? 0);
-      for (let number = count + 1;; number++) {
+      for (let number = this.#passedCount(timeline) + 1;; number++) {
         const read = await getPromotion(store, { timeline, number });
         if (read === undefined) return [];
         const record = adoptRecord(read, { ...one, since });
@@ -306,7 +360,7 @@ export class PromotionWatch {
           ? !await this.#isCounted(store, read)
           : !ownIds.includes(read.successorId) &&
             await isLaterTakeover(store, read, { timelines, isOwn, theirs });
-        const isOpen = isLater && record.promotedAt > 0 && this.#concerns(record);
+        const isOpen = isLater && this.#concerns(record);
         if (isOpen) return [{ ...record, target: this.target, number, isAdopted: true }];
         this.#pass(timeline, number);
       }
@@ -387,22 +441,28 @@ export class PromotionWatch {
   }
 
   /** Sets {@linkcode finding} at once, which holds back writes, and completes it with the evidence. */
-  async #investigate(promotion: FoundPromotion): Promise<void> {
+  async #investigate({ ends, ...promotion }: FoundPromotion): Promise<void> {
     const { clock, signal, replica, onFinding } = this.#node;
-    const { timeline, promotedAt } = promotion;
+    const { timeline, promotedAt, recordedAt = promotedAt, isIndirect } = promotion;
     if (this.finding !== undefined) return;
     const finding = { promotion, keptArchiving: undefined, atMs: clock.monotonicMs() };
     this.#finding = finding;
     if (this.#node.wasSuspended()) this.noteOutage();
     const isFirstCheck = this.#history.isEmpty;
     const now = { nowMs: finding.atMs, versionNow: replica.versionNow };
-    const time = this.#history.timeOf(promotion, now);
+    // A takeover reaches a related cluster with its record.
+    const dated = isIndirect && ends ? { ...promotion, promotedAt: recordedAt } : promotion;
+    const time = this.#history.timeOf(dated, now);
+    // Without an earlier check, only the successor can tell which segments preceded its record.
+    const end = isFirstCheck ? ends?.[timeline] : undefined;
     // The earliest time of the promotion, as a version of this cluster.
-    const above = Math.round(now.versionNow - (now.nowMs - time.from) * 1_000);
+    const above = end ??
+      (isFirstCheck ? promotedAt : Math.round(now.versionNow - (now.nowMs - time.from) * 1_000));
     // Counting back across a suspension dates the promotion too early, by up to this much.
     const errorMs = this.#history.uncountedMs(time.from, now.nowMs, clock.wallMicros() / 1_000);
     // A copy cannot tell a lost original from one that is cut off, so it never stops one that was running.
-    const isTrial = this.#isByCopy(promotion) && this.#startedAt <= promotedAt;
+    const isTrial = this.#isByCopy(promotion) &&
+      this.#startedAt <= (ends?.[timeline] ?? promotedAt);
     let keptArchiving = isTrial || this.#history.covers({ from: time.from, to: time.to + errorMs });
     try {
       const isUnreadable = promotedAt === 0;

@@ -17,7 +17,7 @@ import {
 } from "../../../storage/mod.ts";
 import { pause } from "../../../sharding/backup/mod.ts";
 import { firstUseOf, overlapMicrosMax } from "../standby/relatives.ts";
-import { laterEnd } from "../standby/timeline_end.ts";
+import { writtenEnd } from "../standby/timeline_end.ts";
 import type { FencingContext } from "./fencing_record.ts";
 
 /** Another cluster that accepts writes. */
@@ -34,11 +34,21 @@ export interface TimelineWriter extends OtherPrimary {
   readonly isLive: boolean;
 }
 
+/** What the surveys have seen of a timeline. Times are on the monotonic clock. */
+interface Growth {
+  readonly end: number;
+  readonly firstSeenAtMs: number;
+  /** When it last grew beside this cluster's timeline. */
+  readonly grownAtMs: number;
+}
+
 /** An idle primary archives once a minute, and a listing may be a minute old. */
 const silenceMsMax = 150_000;
 /** A copy probes its rivals only while it is this new, and waits this long for their answers. */
 const newCopyMicros = 120_000_000;
 const probeMs = 10_000;
+/** For this long after a first listing, a timeline may still show the last uploads of a cluster that has stopped. */
+const settleMs = 15_000;
 
 /** Remembers the timelines of one archive, and when each last grew. */
 export class SplitBrainWatch {
@@ -48,7 +58,7 @@ export class SplitBrainWatch {
   readonly #store: ObjectStore;
   /** Newest first. Records never change, so each is read once. */
   #records: readonly ListedTimeline[] = [];
-  readonly #ends = new Map<string, { readonly end: number; readonly grownAtMs: number }>();
+  readonly #ends = new Map<string, Growth>();
 
   constructor(config: FencingContext, store: ObjectStore) {
     this.#config = config;
@@ -83,7 +93,7 @@ export class SplitBrainWatch {
       const since = Math.max(ownStart, startOf(other)) + (hasOwnId ? overlapMicrosMax : 0);
       // Without an answer, an idle original archives within a minute anyway.
       if (isNewCopy && !this.#ends.has(name)) this.#probe(name).catch(() => {});
-      const isLive = await this.#isLive(name, since);
+      const isLive = await this.#isLive(other, since);
       writers.set(clusterId, { clusterId, name: `the cluster of timeline ${name}`, isLive });
     }
     this.writers = [...writers.values()];
@@ -109,17 +119,20 @@ export class SplitBrainWatch {
     await deleteProbe(this.#store, timeline);
   }
 
-  async #isLive(timeline: string, since: number): Promise<boolean> {
+  /** @param since Uploads after this version certainly count. Earlier ones do if they are seen to continue. */
+  async #isLive(record: ListedTimeline, since: number): Promise<boolean> {
     const { clock, replica } = this.#config;
-    let known = this.#ends.get(timeline);
-    const position = Math.max(since, known?.end ?? 0);
-    const end = await laterEnd(this.#store, { past: timeline, position });
-    if (end !== undefined || known === undefined) {
+    const known = this.#ends.get(record.name);
+    // The other cluster's clock may be behind, so only its own versions tell where to look.
+    const position = known?.end ?? startOf(record);
+    const end = await writtenEnd(this.#store, { past: record.name, position });
+    const nowMs = clock.monotonicMs();
+    let { firstSeenAtMs = nowMs, grownAtMs = -Infinity } = known ?? {};
+    if (end > position && (end > since || nowMs - firstSeenAtMs > settleMs)) {
       // The first survey must estimate the age from the other cluster's clock. Later ones observe the growth.
-      const ageMs = known === undefined ? Math.max(0, replica.versionNow - (end ?? 0)) / 1_000 : 0;
-      known = { end: end ?? position, grownAtMs: clock.monotonicMs() - ageMs };
-      this.#ends.set(timeline, known);
+      grownAtMs = nowMs - (known === undefined ? Math.max(0, replica.versionNow - end) / 1_000 : 0);
     }
-    return known.end > since && clock.monotonicMs() - known.grownAtMs < silenceMsMax;
+    this.#ends.set(record.name, { end, firstSeenAtMs, grownAtMs });
+    return nowMs - grownAtMs < silenceMsMax;
   }
 }

@@ -30,7 +30,13 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { withCallTimeout } from "../abortable_store.ts";
-import { fenceRelatives, findRelatives, firstUseOf, type Takeover } from "../standby/relatives.ts";
+import {
+  endsAtRecord,
+  fenceRelatives,
+  findRelatives,
+  firstUseOf,
+  type Takeover,
+} from "../standby/relatives.ts";
 import { writtenEnd } from "../standby/timeline_end.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import { checkMsMax } from "./promotion_watch.ts";
@@ -272,9 +278,10 @@ export class Succession {
         // Records outlive their timeline, and prove just as well that the archive is mounted.
         if (await getPromotion(store, { timeline, number: 1 }) === undefined) throw error;
       });
-      const record = { timeline, version, promotedAt, successorId, ...announcement };
+      const ends = await endsAtRecord(store, takeover);
+      const record = { timeline, version, promotedAt, successorId, ends, ...announcement };
       const others = await putPromotion(store, record, formerIds);
-      await fenceRelatives(store, { takeover, announcement });
+      await fenceRelatives(store, { takeover: { ...takeover, ends }, announcement });
       return others;
     };
     const recordInPrevious = async (target: string): Promise<void> => {
@@ -303,13 +310,17 @@ export class Succession {
       if (isRecorded || !archives.targets().some((one) => one.target === target)) return;
       // A cluster that was replaced before its recovery takes nothing over.
       const failure = await confirmUnfenced(target)
-        .then(() => this.#recordRecovery(withCallTimeout(storeOf(target), clock), archive))
+        .then(() => this.#recordRecovery(withCallTimeout(storeOf(target), clock), archive, last))
         .then(() => undefined, errorText);
       this.#recoveries.set(target, { timeline, failure });
     }));
   }
 
-  async #recordRecovery(store: ObjectStore, archive: ArchiveState): Promise<void> {
+  async #recordRecovery(
+    store: ObjectStore,
+    archive: ArchiveState,
+    last: RecoveryAttempt | undefined,
+  ): Promise<void> {
     const { identity: { clusterId: successorId }, machine: { state } } = this.#config;
     // A listing may omit a new record.
     const own = await Promise.all(timelinesOf(archive).map((one) => getTimelineRecord(store, one)));
@@ -330,8 +341,19 @@ export class Succession {
       ? await writtenEnd(store, { past: replaced.name, position })
       : position;
     const now = this.#config.replica.versionNow;
+    const takeover: Takeover = {
+      kind: "recovery",
+      timeline: replaced.name,
+      version: 0,
+      at,
+      now,
+      successorId,
+    };
+    // A recovery of release 0.6.0 is first recorded after the upgrade, and must not reach the clusters made since.
+    const mayBeOld = first !== undefined && now - position > recentMicros && !last?.failure;
+    const ends = mayBeOld ? undefined : await endsAtRecord(store, takeover);
     await fenceRelatives(store, {
-      takeover: { kind: "recovery", timeline: replaced.name, version: 0, at, now, successorId },
+      takeover: { ...takeover, ends },
       announcement: this.#announcement,
       survivor: { clusterId: replaced.clusterId, nodeId: state.members.at(0)?.nodeId },
     });

@@ -117,7 +117,7 @@ export function adoptRecord(
   record: PromotionRecord,
   { isSource, isBeyondCopy, since }: RelatedTimeline & { readonly since: number },
 ): PromotionRecord {
-  const { writerId: _writerId, survivorId: _survivorId, ...unaddressed } = record;
+  const { writerId: _writerId, survivorId: _survivorId, ends: _ends, ...unaddressed } = record;
   return {
     ...unaddressed,
     version: isSource ? Math.min(record.version, since) : 0,

@@ -93,8 +93,8 @@ export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirecto
   readonly sharesDiskWithNode?: boolean;
   /** The fraction of the thread's time that the restore may use; all of it by default. */
   readonly threadShare?: number;
-  /** Set if the store shows an earlier state of the archive, which may lack the records of some takeovers. */
-  readonly isOutdated?: boolean;
+  /** Has the records of all takeovers so far, if `store` shows an earlier state of the archive. */
+  readonly recordStore?: ObjectStore;
   /** After the download, receives the bytes merged into the new trees since the last call. */
   onMerged?(sizeBytes: number): void;
 }
@@ -166,10 +166,10 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
 export async function traceRestore(
   store: ObjectStore,
   folder: string,
-  { clusterId, abandoned: { after, before } }: RestoreReport,
+  { clusterId, abandoned: { before } }: RestoreReport,
 ): Promise<boolean> {
   const trace = { timeline: timelineOf(folder), clusterId, at: before };
-  return await putRestoreTrace(store, trace, after).then(() => true, ignoreArchiveError) ?? false;
+  return await putRestoreTrace(store, trace).then(() => true, ignoreArchiveError) ?? false;
 }
 
 /** Builds the tree of each shard. Here, `request.prefix` is a tree key. */
@@ -229,7 +229,7 @@ async function createCluster(
   const groupIds = dataGroupIds({ role: "data", ...layout });
   // Members of release 0.6.0 find the timeline in this text.
   const reason = `from a restore to ${new Date(to / 1_000).toISOString()} of timeline ${folder}`;
-  const decidedCounts = request.isOutdated ? {} : await earlierTakeovers(request);
+  const decidedCounts = await earlierTakeovers(request);
   await MetaMachine.begin(
     { disk, directory: groupDirectory(dataDirectory, metaGroupId), clock },
     {
@@ -259,10 +259,10 @@ async function createCluster(
 
 /** Counts the promotion records that must not fence the new cluster. A restore does not depend on access to them. */
 async function earlierTakeovers(
-  { store, folder }: RestoreRequest,
+  { store, recordStore = store, folder }: RestoreRequest,
 ): Promise<Record<string, number>> {
   try {
-    return await countRecords(store, timelineOf(folder));
+    return await countRecords(recordStore, timelineOf(folder));
   } catch (error) {
     if (error instanceof ArchiveError) return {};
     throw error;

@@ -1,18 +1,18 @@
 /**
- * Works out, before a promotion or a switchover, which clusters it will fence and which it will not.
+ * Works out, before a takeover, which clusters it will fence and which it will not.
  *
  * @module
  */
 import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/mod.ts";
-import { clusterIdsOf } from "../../../sharding/backup/mod.ts";
+import { clusterIdsOf, memberOfId } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { timeOf } from "../archive_event.ts";
-import { findRelatives, type Relative } from "./relatives.ts";
+import { findRelatives, type Relative, type Takeover } from "./relatives.ts";
 import { readLastSnapshot } from "../policy/archived_policy.ts";
 import { idleSilenceMs } from "./primary_watch.ts";
 import type { StandbyNode } from "./standby_node.ts";
-import { findUnlisted, type UnlistedCluster } from "./unlisted_clusters.ts";
+import { describeUnlisted, findUnlisted, type UnlistedCluster } from "./unlisted_clusters.ts";
 
 /** A cluster that may accept writes after a takeover. */
 export interface UnfencedCluster {
@@ -51,42 +51,58 @@ export const noFencing: FencingPlan = { fenced: [], unfenced: [] };
 
 /** Finds the relatives that a promotion would have now. @throws {ArchiveError} */
 export function surveyRelatives(
-  { config, replay, position }: Pick<StandbyNode, "config" | "replay" | "position">,
+  { config: { clock, control, identity, machine }, replay }: Pick<StandbyNode, "config" | "replay">,
   { store, limitMs }: { readonly store: ObjectStore; readonly limitMs: number },
 ): Promise<Survey> {
-  const { clock, control, identity, machine } = config;
-  const timed = withCallTimeout(store, clock);
-  const timeline = replay?.past ?? "";
-  const now = control.nowMicros();
-  const survey = async (): Promise<SurveyedRelative[]> => {
-    const takeover = { timeline, version: 0, at: now, now, successorId: identity.clusterId };
-    const relatives = await findRelatives(timed, {
-      ...takeover,
-      kind: "promotion",
-      isPlanned: true,
-    });
-    return await Promise.all(relatives.map(async (relative) => {
-      const { record: { name, answersPromotions }, end, continuesReplaced } = relative;
-      // A cluster keeps its timeline when it is upgraded, and its snapshots then have a backup policy.
-      const snapshot = answersPromotions ? undefined : await readLastSnapshot(timed, name);
-      return {
-        ...relative,
-        readsRecords: answersPromotions ?? (snapshot && snapshot.backupPolicy !== undefined),
-        mayRun: !continuesReplaced && !relative.isPredecessor &&
-          now - end < idleSilenceMs * 1_000,
-      };
-    }));
-  };
+  const survey = surveyLineage(withCallTimeout(store, clock), {
+    kind: "promotion",
+    timeline: replay?.past ?? "",
+    now: control.nowMicros(),
+    successorId: identity.clusterId,
+    ownIds: clusterIdsOf(machine.state),
+  });
   const failure = (): ArchiveError =>
     new ArchiveError("store_unavailable", "The timelines could not be listed in time");
-  const ownIds = clusterIdsOf(machine.state);
-  const both = survey().then(async (relatives) => {
-    // A delayed standby is behind the end of its timeline.
-    const followed = relatives.find(({ record }) => record.name === timeline);
-    const end = Math.max(position, followed?.end ?? 0);
-    return { relatives, unlisted: await findUnlisted(timed, { timeline, end, ownIds }) };
-  });
-  return withTimeLimit(both, { clock, limitMs, failure });
+  return withTimeLimit(survey, { clock, limitMs, failure });
+}
+
+/** Finds the other clusters that a takeover of a timeline would concern now. @throws {ArchiveError} */
+export async function surveyLineage(
+  store: ObjectStore,
+  { kind, timeline, now, successorId = "", ownIds }: Pick<Takeover, "kind" | "timeline" | "now"> & {
+    /** A recovery has no ID yet. */
+    readonly successorId?: string;
+    readonly ownIds: readonly string[];
+  },
+): Promise<Survey> {
+  const takeover = { kind, timeline, version: 0, at: now, now, successorId, isPlanned: true };
+  const [found, unlisted] = await Promise.all([
+    findRelatives(store, takeover),
+    findUnlisted(store, { timeline, ownIds }),
+  ]);
+  const relatives = await Promise.all(found.map(async (relative) => {
+    const { record: { name, clusterId = "", answersPromotions }, end } = relative;
+    // A cluster keeps its timeline when it is upgraded, and its snapshots then have a backup policy.
+    const snapshot = answersPromotions ? undefined : await readLastSnapshot(store, name);
+    // A promotion probes all that continue its timeline. A recovery knows only that its own cluster is lost.
+    const isReplaced = kind === "promotion"
+      ? relative.continuesReplaced
+      : name === timeline || ownIds.includes(clusterId);
+    return {
+      ...relative,
+      readsRecords: answersPromotions ?? (snapshot && snapshot.backupPolicy !== undefined),
+      mayRun: !isReplaced && !relative.isPredecessor && now - end < idleSilenceMs * 1_000,
+    };
+  }));
+  return { relatives, unlisted };
+}
+
+/** Returns the option with which a command reaches this node; empty if it has no URL. */
+export function placeOfNode(
+  { machine, identity }: Pick<StandbyNode["config"], "machine" | "identity">,
+): string {
+  const url = memberOfId(machine.state, identity.nodeId)?.apiUrl;
+  return url ? `--url ${url}` : "";
 }
 
 /**
@@ -94,10 +110,16 @@ export function surveyRelatives(
  *
  * @param facts.canRecord False if the standby may be unable to write promotion records.
  * @param facts.areSilent True if the relatives that may run were probed, and have not answered.
+ * @param facts.place The option with which a command reaches the archive.
  */
 export function planFencing(
   { relatives, unlisted }: Survey,
-  facts: { readonly followed: string; readonly canRecord: boolean; readonly areSilent: boolean },
+  facts: {
+    readonly followed: string;
+    readonly canRecord: boolean;
+    readonly areSilent: boolean;
+    readonly place: string;
+  },
 ): FencingPlan {
   const fenced: string[] = [];
   const unfenced: UnfencedCluster[] = [];
@@ -118,19 +140,9 @@ export function planFencing(
       add("old_release", "it may run a release before 0.4.0");
     }
   }
-  for (const { timeline, clusterId, at, url } of unlisted.filter(({ isTrial }) => !isTrial)) {
-    const origin = url === undefined ? ", which was restored" : ` at ${url}, which took over`;
-    const detail = `the cluster ${clusterId}${origin} from timeline ${timeline} at ` +
-      `${timeOf(at)}, may not be fenced, because it has not written to this archive`;
-    unfenced.push({ timeline, reason: "unlisted", detail });
+  for (const one of unlisted) {
+    const detail = describeUnlisted(one, facts.place);
+    unfenced.push({ timeline: one.timeline, reason: "unlisted", detail });
   }
   return { fenced, unfenced };
-}
-
-/** Names the trial copies without a timeline. They need no `--force`, which would also accept the loss of data. */
-export function describeTrials({ unlisted }: Survey): string[] {
-  return unlisted.filter(({ isTrial }) => isTrial).map(({ clusterId, at }) =>
-    `the copy ${clusterId}, which was restored beside the running primary at ${timeOf(at)}, is ` +
-    "fenced only if it uses this archive"
-  );
 }

@@ -6,6 +6,9 @@
  * gets a promotion record, unless it has _run beside_ the replaced timeline's history: it has archived since the two
  * parted. One of the two is then a trial, or they are a split brain, and the archive does not tell which should serve.
  *
+ * A takeover reaches other clusters when it is first recorded, which may be late. Its records say where their timelines
+ * ended then, so a cluster whose clock is ahead counts neither as a later one nor as having gone on.
+ *
  * @module
  */
 import {
@@ -17,6 +20,7 @@ import {
   type PromotionRecord,
   putPromotion,
   startOf,
+  takeoversOf,
 } from "../../../storage/mod.ts";
 import { isTimelineOf, recordsAround } from "./takeover_order.ts";
 import { writtenEnd } from "./timeline_end.ts";
@@ -37,6 +41,8 @@ export interface Takeover {
   readonly successorId: string;
   /** The IDs that the successor had before forced recoveries that followed the takeover. */
   readonly formerIds?: readonly string[];
+  /** See {@linkcode endsAtRecord}. */
+  readonly ends?: PromotionRecord["ends"];
 }
 
 /** A timeline whose cluster must not accept writes after a takeover. */
@@ -81,7 +87,8 @@ export async function findRelatives(store: ObjectStore, takeover: Takeover): Pro
   );
   const later = takeover.isPlanned ? [] : await begunLater(store, takeover, related);
   const isEarlier = (record: ListedTimeline): boolean =>
-    startOf(record) < takeover.at && !lineage.chain(record).some((one) => later.includes(one));
+    (startOf(record) < takeover.at || takeover.ends?.[record.name] !== undefined) &&
+    !lineage.chain(record).some((one) => later.includes(one));
   const candidates = related.filter((record) =>
     takeover.isPlanned || isEarlier(record) || ours.includes(record)
   );
@@ -103,6 +110,41 @@ export async function findRelatives(store: ObjectStore, takeover: Takeover): Pro
 }
 
 /**
+ * Returns the ends of the related timelines that had gone beyond the time of a takeover when it was first recorded.
+ * Undefined if release 0.6.0 has recorded it.
+ *
+ * @throws {ArchiveError}
+ */
+export async function endsAtRecord(
+  store: ObjectStore,
+  takeover: Takeover,
+): Promise<PromotionRecord["ends"]> {
+  const { kind, timeline, at, successorId, formerIds = [] } = takeover;
+  const recorded = (await takeoversOf(store, timeline)).find(isRecordOf(takeover));
+  if (recorded !== undefined) return recorded.ends;
+  const records = await listTimelineRecords(store, { isLenient: true });
+  const lineage = new Lineage(records);
+  const replaced = records.find(({ name }) => name === timeline) ?? { name: timeline, beganAt: 0 };
+  const own = records.filter((one) =>
+    [successorId, ...formerIds].includes(one.clusterId ?? "") &&
+    (kind === "recovery" || startOf(one) >= at)
+  );
+  // The clusters that descend from the successor, or have addressed it, are later ones.
+  const addressing = (await Promise.all(own.map(({ name }) => takeoversOf(store, name)))).flat();
+  const isLater = (one: ListedTimeline): boolean =>
+    own.includes(one) || addressing.some((record) => isTimelineOf(record, one));
+  const root = lineage.chain(replaced).at(-1)?.name;
+  const others = [...new Set([replaced, ...records])].filter((record) =>
+    lineage.chain(record).at(-1)?.name === root && !lineage.chain(record).some(isLater)
+  );
+  const ends = await Promise.all(others.map(async (record) => {
+    const end = await writtenEnd(store, { past: record.name, position: at });
+    return end > at || startOf(record) >= at ? [[record.name, end] as const] : [];
+  }));
+  return Object.fromEntries(ends.flat());
+}
+
+/**
  * Writes the records of all relatives that are neither spared nor covered by the record of a promotion itself.
  *
  * @param request.announcement What the records say of the successor.
@@ -117,7 +159,7 @@ export async function fenceRelatives(
     readonly survivor?: { readonly clusterId?: string; readonly nodeId?: number };
   },
 ): Promise<void> {
-  const { kind, at: promotedAt, successorId, formerIds } = takeover;
+  const { kind, at: promotedAt, successorId, formerIds, ends } = takeover;
   const addressed = (await findRelatives(store, takeover))
     .filter(({ isSpared, continuesReplaced }) =>
       !isSpared && (kind === "recovery" || !continuesReplaced)
@@ -127,6 +169,7 @@ export async function fenceRelatives(
       putPromotion(store, {
         ...{ timeline: name, version: sharedThrough, promotedAt, successorId, ...announcement },
         isIndirect: true,
+        ends,
         ...kind === "recovery" && { writerId: clusterId ?? "" },
         ...survivor && survivor.clusterId === clusterId && { survivorId: survivor.nodeId },
         ...isBeyondCopy && { isFromCopy: true },
@@ -143,21 +186,27 @@ export function firstUseOf(record: ListedTimeline): number {
 /** Returns the timelines of the takeovers whose records follow this one's, even if their clocks are behind. */
 async function begunLater(
   store: ObjectStore,
-  { kind, at, successorId, formerIds = [] }: Takeover,
+  takeover: Takeover,
   related: readonly ListedTimeline[],
 ): Promise<ListedTimeline[]> {
-  const ownIds = [successorId, ...formerIds];
   const { after } = await recordsAround(store, {
     timelines: related.map(({ name }) => name),
-    isOwn: (one) =>
-      ownIds.includes(one.successorId) && (kind === "recovery" || one.promotedAt === at),
+    isOwn: isRecordOf(takeover),
   });
   return related.filter((timeline) => after.some((record) => isTimelineOf(record, timeline)));
 }
 
+function isRecordOf(
+  { kind, at, successorId, formerIds = [] }: Takeover,
+): (record: PromotionRecord) => boolean {
+  return (record) =>
+    [successorId, ...formerIds].includes(record.successorId) &&
+    (kind === "recovery" || record.promotedAt === at);
+}
+
 async function inspect(
   record: ListedTimeline,
-  { store, takeover: { at, now, isPlanned, version, timeline }, lineage, ours, records }: {
+  { store, takeover: { at, now, isPlanned, version, timeline, ends }, lineage, ours, records }: {
     readonly store: ObjectStore;
     readonly takeover: Takeover;
     readonly lineage: Lineage;
@@ -175,7 +224,7 @@ async function inspect(
   const isLaterCopy = branch !== undefined && !isBeyondCopy &&
     theirSide.some((one) => lineage.isCopy(one) && firstUseOf(one) > startOf(branch));
   const partedAt = Math.min(
-    isPlanned ? Infinity : at,
+    isPlanned ? Infinity : ends?.[record.name] ?? at,
     branch === undefined || isLaterCopy ? Infinity : lastOverlapWith(branch, lineage),
   );
   // A plan names a cluster of an unknown release if it has archived at all.

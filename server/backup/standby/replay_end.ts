@@ -66,7 +66,7 @@ async function traceRestore(
   if (earlier !== undefined) return [untracedRestoreWarning];
   const trace = { timeline, clusterId, at: shards[0].replica.abandoned?.before ?? position };
   const store = withCallTimeout(archive, clock);
-  return await putRestoreTrace(store, trace, position).then(() => [], ignoreArchiveError) ??
+  return await putRestoreTrace(store, trace).then(() => [], ignoreArchiveError) ??
     [untracedRestoreWarning];
 }
 

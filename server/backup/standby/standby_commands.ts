@@ -21,10 +21,10 @@ import {
 import { withCallTimeout } from "../abortable_store.ts";
 import { versionOfWallTime } from "../restore/archived_offsets.ts";
 import {
-  describeTrials,
   emptySurvey,
   type FencingPlan,
   noFencing,
+  placeOfNode,
   planFencing,
   type Survey,
   surveyRelatives,
@@ -35,6 +35,7 @@ import { replayPosition } from "./shard_imports.ts";
 import type { StandbyNode } from "./standby_node.ts";
 import type { TimelinePosition } from "./timeline_end.ts";
 import { unfencedRefusal } from "./unfenced_refusal.ts";
+import { markNamed, type UnlistedCluster } from "./unlisted_clusters.ts";
 
 /** The options of a promotion. */
 export interface PromotionOptions {
@@ -62,6 +63,8 @@ export interface PromotionPlan extends Assessment, Notices {
   readonly leftBehind: readonly string[];
   readonly refusal: Refusal | undefined;
   readonly fencing: FencingPlan;
+  /** The clusters without a timeline that `fencing` names. */
+  readonly unlisted?: readonly UnlistedCluster[];
   /** Where the timeline ended while its primary was silent. Undefined if the primary was not watched. */
   readonly silentAt?: number;
 }
@@ -128,6 +131,10 @@ export async function requestPromotion(
     ...rehearsal && { isRehearsal: true, ...serveEtcd && { servesEtcd: true } },
   };
   const outcome = await changeStandby(node, { step: "promote", request: stored }, { deadlineMs });
+  if (outcome.isDone && state !== undefined) {
+    // If that fails, the next takeover names them again. It must not hold up this one.
+    markNamed(node.storeOf(state.from), plan.unlisted ?? []).catch(() => {});
+  }
   return { ...outcome, number };
 }
 
@@ -192,7 +199,11 @@ async function checkPromotion(
     ? undefined
     : await node.primaryWatch.watch(store, { ...check, end: archiveEnd });
   const facts = { canRecord: archives.canFence, areSilent: typeof found === "number" };
-  const planned = planFencing(known, { ...facts, followed: standby.past });
+  const planned = planFencing(known, {
+    ...facts,
+    followed: standby.past,
+    place: placeOfNode(config),
+  });
   const notices = describeFencing(planned, standby.past);
   const doubts = relatives instanceof ArchiveError
     ? [`it is unknown which clusters are fenced (${relatives.message})`]
@@ -201,8 +212,9 @@ async function checkPromotion(
   return {
     ...plan,
     fencing: planned,
+    unlisted: known.unlisted,
     effects: [...notices.effects, ...archives.effects],
-    warnings: [...doubts, ...describeTrials(known), ...archives.warnings],
+    warnings: [...doubts, ...archives.warnings],
     silentAt: typeof found === "number" ? found : undefined,
     refusal: combined([
       typeof found === "object" ? found : undefined,

@@ -1,6 +1,6 @@
 /**
  * Orders takeovers by the numbers of their records, so that no clocks are compared.
- * `tests/models/fencing/record_order.ts` has the model.
+ * `tests/models/fencing/record_order.ts` and `late_record.ts` have the models.
  *
  * Simultaneous takeovers may have another order in each timeline. Neither then fences the other, and both report a
  * split brain. All functions throw `ArchiveError`.

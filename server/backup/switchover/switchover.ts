@@ -28,12 +28,13 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import type { ArchiveAdmin } from "../archiving/archives.ts";
 import {
-  describeTrials,
   emptySurvey,
+  placeOfNode,
   planFencing,
   type Survey,
   surveyRelatives,
 } from "../standby/fencing_plan.ts";
+import { markNamed, type UnlistedCluster } from "../standby/unlisted_clusters.ts";
 import { catchUp } from "../standby/shard_imports.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 import { withCallTimeout } from "../abortable_store.ts";
@@ -84,6 +85,8 @@ export class Switchover implements SwitchoverPeer {
   readonly #config: SwitchoverConfig;
   readonly #node: Standby["node"];
   readonly #rejoin: Rejoin;
+  /** The clusters without a timeline that the last probe has named. */
+  #named: readonly UnlistedCluster[] = [];
 
   constructor(config: SwitchoverConfig) {
     this.#config = config;
@@ -213,14 +216,17 @@ export class Switchover implements SwitchoverPeer {
       readiness.check({ ...options, follow }),
       follow === undefined ? this.#otherRelatives(options) : emptySurvey,
     ]);
-    const facts = { followed: "", canRecord: canFence, areSilent: false };
+    const facts = {
+      followed: "",
+      canRecord: canFence,
+      areSilent: false,
+      place: placeOfNode(this.#node.config),
+    };
     const unfenced = typeof relatives === "string"
       ? [`it is unknown which other clusters are fenced (${relatives})`]
       : planFencing(relatives, facts).unfenced.map(({ detail }) => detail);
-    const trials = typeof relatives === "string" ? [] : describeTrials(relatives);
-    if (canArchive || !hasOwnArchive) {
-      return { failures, warnings: [...warnings, ...trials], unfenced };
-    }
+    this.#named = typeof relatives === "string" ? [] : relatives.unlisted;
+    if (canArchive || !hasOwnArchive) return { failures, warnings, unfenced };
     throw new SwitchoverError("cannot_archive", `Permissions are missing: ${failures.join(". ")}`);
   }
 
@@ -234,8 +240,7 @@ export class Switchover implements SwitchoverPeer {
       const { relatives, unlisted } = await surveyRelatives(this.#node, request);
       return {
         relatives: relatives.filter(({ record }) => record.name !== replay.past),
-        // The primary is running, even if it has been idle since a restore.
-        unlisted: unlisted.map((one) => ({ ...one, isTrial: one.url === undefined })),
+        unlisted,
       };
     } catch (error) {
       if (error instanceof ArchiveError) return error.message;
@@ -379,6 +384,9 @@ export class Switchover implements SwitchoverPeer {
     const { id, timeline = standby.timeline, versionCeiling = 0 } = step;
     const primary = { timeline, versionCeiling };
     await this.#commit({ kind: "takeover", step: "promote", id, primary }, options);
+    // If that fails, the next takeover names them again. It must not prolong the pause.
+    const store = this.#node.storeOf(this.#state.standby?.from ?? "");
+    markNamed(store, this.#named).catch(() => {});
     await this.#waitBriefly(() => this.#standbyStatus?.state !== "promoting", options);
   }
 

@@ -14,6 +14,8 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import { type ArchiveOptions, openArchive, withArchiveOrServer } from "./archive_options.ts";
+import { requires } from "../support/argument_checks.ts";
 import type { DivergedPage } from "../support/responses.ts";
 import type { WithQuery } from "../support/api_paths.ts";
 
@@ -37,22 +39,54 @@ export function defineFencing(command: Command, io: CliIo): void {
   withServer(exporting, ["fencing export --url https://old-primary:4512 > lost.ndjson"]);
   exporting.action((options: ServerVerbOptions) => runExport(io, options));
 
-  const changes = {
-    override: "make a fenced cluster accept writes again. Stop its successor first",
-    dismiss:
+  const override = command
+    .command("override")
+    .description("make a fenced cluster accept writes again. Stop its successor first");
+  withServer(override, ["fencing override --url https://old-primary:4512"]);
+  override.action(async (options: ServerVerbOptions) => {
+    const state = await clientOf(io, options).json(`${path}/override`, { method: "POST" });
+    io.writeError(`warning: the clusters diverge unless ${state.successor} stays stopped\n`);
+    await printState(io, state, options);
+  });
+
+  const dismiss = command
+    .command("dismiss")
+    .description(
       "stop reporting split_brain and archive_has_other_cluster for the clusters that are known now, and a failover that cannot be recorded",
-  };
-  for (const step of ["override", "dismiss"] as const) {
-    const change = command.command(step).description(changes[step]);
-    withServer(change, [`fencing ${step} --url https://old-primary:4512`]);
-    change.action(async (options: ServerVerbOptions) => {
-      const state = await clientOf(io, options).json(`${path}/${step}`, { method: "POST" });
-      if (step === "override") {
-        io.writeError(`warning: the clusters diverge unless ${state.successor} stays stopped\n`);
-      }
-      await printState(io, state, options);
-    });
+    )
+    .option(
+      "--cluster <id>",
+      "instead, declare that a cluster without a timeline is gone or independent, so that takeovers do not name it",
+    );
+  requires(withArchiveOrServer(dismiss), ["--from", "--target"], ["--cluster"]);
+  withExamples(dismiss, [
+    "fencing dismiss --url https://old-primary:4512",
+    "fencing dismiss --cluster 5f0c2a9e41d7b3688a1e0c94d2f6b7a3 --from s3://shop/backup",
+  ]);
+  dismiss.action((options: ArchiveOptions) => runDismiss(io, options));
+}
+
+async function runDismiss(
+  io: CliIo,
+  options: ArchiveOptions & { readonly cluster?: string },
+): Promise<void> {
+  const { cluster, from, output } = options;
+  if (cluster === undefined) {
+    const state = await clientOf(io, options).json(`${path}/dismiss`, { method: "POST" });
+    return await printState(io, state, options);
   }
+  if (from === undefined) {
+    const query: WithQuery<""> = `?cluster=${encodeURIComponent(cluster)}`;
+    await clientOf(io, options).json(`${path}/dismiss${query}`, { method: "POST" });
+  } else {
+    const { dismissUnlisted } = await import("../../node/lifecycle.ts");
+    const { store, target } = await openArchive(io, options);
+    if (!await dismissUnlisted(store, cluster)) {
+      throw new CliError("not_found", `${target} has no trace of ${cluster}`);
+    }
+  }
+  if (output === "json") return await printJson(io, { dismissed: cluster });
+  await io.write(`takeovers no longer name the cluster ${cluster}\n`);
 }
 
 async function printState(
@@ -69,6 +103,9 @@ async function printState(
       ["promoted at", promotedAt ?? "unknown"] as const,
       ["it has writes up to", branchedAt ?? "unknown"] as const,
     ],
+    ...fencing.orderUnknown === true
+      ? [["order", "unknown: the takeover may have preceded the restore of this cluster"] as const]
+      : [],
     ["other primaries", (otherPrimaries as string[]).join(", ") || "none"],
   ]);
 }

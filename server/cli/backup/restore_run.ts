@@ -69,7 +69,11 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
       nowMicros: Date.now() * 1_000,
       withoutTokens: options.withTokens === true ? undefined : "--with-tokens was not given",
     });
-    return await restoreInto(io, { ...options, dataDir, configuration }, { archive, moment });
+    return await restoreInto(io, { ...options, dataDir, configuration }, {
+      archive,
+      moment,
+      recordStore: opened.withLaterMetadata,
+    });
   }
   // A path counts on this machine, and parameters of a bucket on the nodes too.
   const from = options.from?.startsWith("s3:") === true ? options.from : archive.url;
@@ -111,7 +115,11 @@ async function restoreInto(
     readonly dataDir: string;
     readonly configuration: ArchivedConfiguration;
   },
-  { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
+  { archive, moment, recordStore }: {
+    readonly archive: OpenArchive;
+    readonly moment: FoundMoment;
+    readonly recordStore?: OpenArchive["store"];
+  },
 ): Promise<void> {
   const startMs = performance.now();
   using progress = new Progress(io, { unit: "bytes" });
@@ -127,7 +135,7 @@ async function restoreInto(
     layout: { shardCount: options.shards },
     renewsTtl: options.renewTtl,
     configuration: options.configuration,
-    isOutdated,
+    recordStore,
     disk: diskOf(io, options),
     clock: new SystemClock(),
     random: new SeededRandom(seedFromHost()),

@@ -6,15 +6,22 @@
  * @module
  */
 import type { Command } from "commander";
-import type { RecoverReport, RecoveryPreview } from "../../node/lifecycle.ts";
+import type {
+  RecoverReport,
+  RecoverRequest,
+  RecoveryPlan,
+  RecoveryPreview,
+} from "../../node/lifecycle.ts";
 import { SeededRandom, seedFromHost, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
-import { type OutputForm, printJson, printPairs, printTable } from "../support/output.ts";
+import { CliError } from "../support/cli_error.ts";
+import { type OutputForm, printJson, printPairs, printTable, visible } from "../support/output.ts";
 import { withExamples, withOutput } from "../support/verb_options.ts";
-import { diskOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
+import { diskOf, withKeys } from "../support/local_disk.ts";
 import { replayHost } from "../support/replay_host.ts";
+import type { RecoveryArchiveOptions } from "./recovery_archives.ts";
 
-interface RecoverOptions extends KeyOptions {
+interface RecoverOptions extends RecoveryArchiveOptions {
   readonly dataDir: string;
   readonly yes?: boolean;
   readonly force?: boolean;
@@ -27,10 +34,19 @@ export function defineRecoverQuorum(command: Command, io: CliIo): void {
       "--data-dir <dir>",
       "data directory of the surviving node, which must be stopped",
     )
+    .option(
+      "--archive <url>",
+      "the node's --archive, which is searched for related clusters. Needed for S3; can be repeated (or ANKYLO_ARCHIVE)",
+      (url: string, earlier: readonly string[] = []) => [...earlier, url],
+    )
+    .option(
+      "--key-file <file>",
+      "archive encryption key file, or none for an unencrypted archive (or ANKYLO_ARCHIVE_KEY_FILE)",
+    )
     .option("--yes", "perform the recovery; without this flag the command is a dry run")
     .option(
       "--force",
-      "proceed even if no archive can fence the lost members, or the node was receiving new shards, which may be lost",
+      "proceed even if the lost members or a related cluster cannot be fenced, or the node was receiving new shards, which may be lost",
     );
   withOutput(withKeys(command));
   withExamples(command, [
@@ -42,7 +58,10 @@ export function defineRecoverQuorum(command: Command, io: CliIo): void {
 
 async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
   const { groupTitle } = await import("../../node/mod.ts");
-  const { CheckDisk, previewRecovery, recoverQuorum } = await import("../../node/lifecycle.ts");
+  const { CheckDisk, previewRecovery, recoverQuorum, unfencedRefusal } = await import(
+    "../../node/lifecycle.ts"
+  );
+  const { planArchives } = await import("./recovery_archives.ts");
   const request = {
     disk: diskOf(io, options),
     ...replayHost(),
@@ -56,7 +75,17 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
   };
   // Opening the log would repair its end.
   const disk = request.isConfirmed ? request.disk : new CheckDisk(request.disk);
-  const report = await recoverQuorum({ ...request, disk });
+  let plans: readonly RecoveryPlan[] = [];
+  const unfenced = (): string[] => plans.flatMap((plan) => plan.unfenced);
+  const beforeChange: RecoverRequest["beforeChange"] = async (known) => {
+    plans = await planArchives(io, options, known);
+    if (!request.isConfirmed || request.isForced || unfenced().length === 0) return;
+    const { code, reason } = unfencedRefusal(unfenced());
+    throw new CliError(code, reason);
+  };
+  const report = await recoverQuorum({ ...request, disk, beforeChange });
+  // If that fails, the next takeover names them again.
+  if (request.isConfirmed) await Promise.allSettled(plans.map((plan) => plan.markNamed()));
   // Damaged tables must not keep the last copy from being recovered.
   const { shards, repairs } = await previewRecovery(request).catch((error): RecoveryPreview => {
     io.writeError(`warning: cannot determine the last write of each shard: ${error}\n`);
@@ -67,7 +96,9 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
     const lastWrite = lastVersion === 0 ? null : new Date(lastVersion / 1_000).toISOString();
     return { ...group, lastWrite };
   });
-  if (options.output === "json") return await printJson(io, { ...report, groups, repairs });
+  if (options.output === "json") {
+    return await printJson(io, { ...report, groups, repairs, unfencedClusters: unfenced() });
+  }
   await printPairs(io, [
     ["node", report.nodeName],
     ["cluster", report.clusterId],
@@ -93,10 +124,12 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
     await io.write("Repairs at the first start (`ankylo events` then shows the results):\n");
     for (const line of repairs) await io.write(`  ${line}\n`);
   }
+  const needsForce = request.isConfirmed ? "" : ", so the recovery needs --force";
+  for (const detail of unfenced()) await io.write(`Not fenced${needsForce}: ${visible(detail)}.\n`);
   await io.write(fencingNotice(report) + advice(report));
 }
 
-/** The command does not open the archive, so it can state only the conditions of a fence. */
+/** The node writes the records when it starts, so the command can state only the conditions of a fence. */
 function fencingNotice(report: RecoverReport): string {
   const { lostMembers, unfencedMembers, fencingArchives, lackingGroupIds, newClusterId } = report;
   if (lackingGroupIds.length > 0) return "";
@@ -109,7 +142,7 @@ function fencingNotice(report: RecoverReport): string {
   const archives = fencingArchives.join(" or ");
   const takeover = `With --archive ${archives}, this node takes over: it fences the old cluster ` +
     "if that is down. To practice on a copy of a directory, give it another archive. This command " +
-    "does not read the archive, and so does not know of restored copies or promoted standbys.\n";
+    "does not know of a copy that has left no trace in the archive.\n";
   if (lostMembers.length === 0) return takeover;
   return `Not fenced yet: ${lostMembers.join(", ")}. Keep them switched off until this node runs ` +
     `with --archive ${archives}, and \`ankylo status\` shows no failure of the job fencing. ` +

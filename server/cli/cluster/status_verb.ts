@@ -52,6 +52,7 @@ interface Overview {
   readonly nodes?: readonly { readonly name: string; readonly reported: boolean }[];
   readonly standby?: { readonly from: string } | null;
   readonly standbys?: readonly ListedStandby[] | null;
+  readonly unlistedClusters?: readonly string[];
 }
 
 /** Time in which another node has to answer. */
@@ -112,7 +113,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     };
   }));
   const overview = await overviewOf(client, options);
-  const { verdict, problems, standby, standbys, cannotLose } = overview;
+  const { verdict, problems, standby, standbys, unlistedClusters, cannotLose } = overview;
   const { leaders } = cluster;
   const checkStrictly = async (): Promise<void> => {
     checkHealthy(overview, cluster);
@@ -180,6 +181,9 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   }
   if (standbys === null) await io.write("standbys: unknown, because no node could list them\n");
   for (const one of standbys ?? []) await io.write(`${visible(standbyText(one))}\n`);
+  for (const detail of unlistedClusters ?? []) {
+    await io.write(`note: a takeover would need --force: ${visible(detail)}\n`);
+  }
   for (const point of cannotLose ?? []) await io.write(`${visible(failurePointText(point))}\n`);
   for (const { severity, detail } of problems ?? []) {
     await io.write(`${severity}: ${visible(detail)}\n`);

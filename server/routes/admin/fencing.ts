@@ -10,7 +10,7 @@ import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { keyJson, storedJson } from "../../wire/entries.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { givenMoment } from "../../wire/fields.ts";
+import { givenMoment, text } from "../../wire/fields.ts";
 import { withRoleType } from "../../queues/formats/role_type.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
@@ -22,6 +22,10 @@ const fencingSchema = objectSchema("Fencing", {
   successor: described("string|null", "URL of the promoted standby, or of the recovered node"),
   promotedAt: nullable(time),
   branchedAt: described(nullable(time), "The successor has this cluster's writes up to this time"),
+  "orderUnknown?": described(
+    "boolean",
+    "True if the takeover may have preceded the restore of this cluster",
+  ),
   otherPrimaries: described(listSchema({ type: "string" }), "Clusters that accept writes too"),
 });
 
@@ -37,21 +41,6 @@ export const pageSchema = objectSchema("DivergedWrites", {
 
 /** Routes for the time after a failover. */
 export function fencingRoutes() {
-  const change = (step: "override" | "dismiss", summary: string) =>
-    route({
-      method: "POST",
-      path: `/v1/admin/fencing/${step}`,
-      operation: `${step}Fencing`,
-      traits: traits.dataAdmin,
-      summary,
-      answer: fencingSchema,
-      problems: ["refused", "no_leader"],
-      async handle(exchange) {
-        const outcome = await fencingOf(exchange)[step]({ deadlineMs: exchange.deadlineMs });
-        if (!outcome.isDone) throw refusalError(outcome);
-        return await answerFencing(exchange);
-      },
-    });
   return tagged("Backup", [
     route({
       method: "GET",
@@ -63,8 +52,42 @@ export function fencingRoutes() {
       problems: ["no_leader"],
       handle: answerFencing,
     }),
-    change("override", "Make a fenced cluster accept writes again"),
-    change("dismiss", "Stop reporting the other primaries that are known now"),
+    route({
+      method: "POST",
+      path: "/v1/admin/fencing/override",
+      operation: "overrideFencing",
+      traits: traits.dataAdmin,
+      summary: "Make a fenced cluster accept writes again",
+      answer: fencingSchema,
+      problems: ["refused", "no_leader"],
+      async handle(exchange) {
+        const outcome = await fencingOf(exchange).override({ deadlineMs: exchange.deadlineMs });
+        if (!outcome.isDone) throw refusalError(outcome);
+        return await answerFencing(exchange);
+      },
+    }),
+    route({
+      method: "POST",
+      path: "/v1/admin/fencing/dismiss",
+      operation: "dismissFencing",
+      traits: traits.dataAdmin,
+      summary: "Stop reporting the other primaries that are known now",
+      parameters: {
+        cluster:
+          "Instead, stop naming the cluster with this ID, which has no timeline in the archive",
+      },
+      query: { cluster: text },
+      answer: fencingSchema,
+      problems: ["refused", "no_leader"],
+      async handle(exchange, { cluster }) {
+        const fencing = fencingOf(exchange);
+        const outcome = cluster === undefined
+          ? await fencing.dismiss({ deadlineMs: exchange.deadlineMs })
+          : await fencing.dismissCluster(cluster);
+        if (!outcome.isDone) throw refusalError(outcome);
+        return await answerFencing(exchange);
+      },
+    }),
     route({
       method: "GET",
       path: "/v1/admin/fencing/writes",
@@ -113,6 +136,7 @@ async function answerFencing(
     successor: failover?.successor ?? null,
     promotedAt: timeOrNull(failover?.promotedAt),
     branchedAt: timeOrNull(failover?.version),
+    ...failover?.isOrderUnknown && { orderUnknown: true },
     otherPrimaries: rivals.map(({ name }) => name),
   });
 }

@@ -200,6 +200,10 @@ export function overviewRoutes(context: AppContext, survey: ClusterSurvey) {
           nullable(listSchema(registeredStandbySchema)),
           "Read from the archives for an admin that sets Ankylo-Timeout; null if that fails",
         ),
+        "unlistedClusters?": described(
+          listSchema({ type: "string" }),
+          "Related clusters for which a takeover would need `force`. Read like `standbys`; absent if that fails",
+        ),
         nodes: listSchema(nodeSchema),
         shards: objectSchema("ShardsOverview", {
           count: "integer",
@@ -233,12 +237,13 @@ export function overviewRoutes(context: AppContext, survey: ClusterSurvey) {
         const askMs = isPatient ? patientAskMsMax : askMsMax;
         const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMs);
         const isOperator = exchange.caller.rights.isAll;
-        const [overview, standbys] = await Promise.all([
+        const [overview, standbys, unlistedClusters] = await Promise.all([
           survey.overview(deadlineMs, { isOperator }),
           // The dashboard's polls must not list a bucket.
           isPatient && isOperator ? listStandbys(context, deadlineMs) : undefined,
+          isPatient && isOperator ? context.node.fencing?.unlisted({ deadlineMs }) : undefined,
         ]);
-        return exchange.answerObject({ ...overview, standbys });
+        return exchange.answerObject({ ...overview, standbys, unlistedClusters });
       },
     }),
     route({

@@ -20,7 +20,13 @@ export interface BackgroundFacts {
     string,
     Pick<
       NodeFigures,
-      "jobs" | "standby" | "switchover" | "fencedBy" | "otherPrimaries" | "exceededQuotas"
+      | "jobs"
+      | "standby"
+      | "switchover"
+      | "fencedBy"
+      | "isFenceOrderUnknown"
+      | "otherPrimaries"
+      | "exceededQuotas"
     >
   >;
   /** False hides the errors of jobs and the prefixes of quotas, which may name keys. */
@@ -106,7 +112,11 @@ export function fencingProblems({ told }: BackgroundFacts): BackgroundProblem[] 
     fencedBy === undefined ? [] : [fencedBy]
   );
   if (successor !== undefined) {
-    const detail = `The cluster refuses writes, because ${successor} has taken over`;
+    const doubt = told.values().some(({ isFenceOrderUnknown }) => isFenceOrderUnknown)
+      ? ". It is unknown whether that was before or after the restore of this cluster. If this " +
+        "one should serve, stop the other and run ankylo fencing override"
+      : "";
+    const detail = `The cluster refuses writes, because ${successor} has taken over${doubt}`;
     return [{ code: "fenced", nodes: [], detail }];
   }
   const others = new Set(told.values().flatMap(({ otherPrimaries = [] }) => otherPrimaries));

@@ -77,6 +77,8 @@ export interface NodeFigures extends PeerFigures {
   readonly switchover?: AppContext["cluster"]["switchover"];
   /** The successor of a fenced cluster. */
   readonly fencedBy?: string;
+  /** Set if that takeover may have preceded the restore of the cluster. */
+  readonly isFenceOrderUnknown?: true;
   /** Other clusters that accept writes to the same data. */
   readonly otherPrimaries?: readonly string[];
   /** The number of exceeded quotas, and the first one. Absent if there is none. */
@@ -106,10 +108,11 @@ export function standbyFigures({ standby }: Pick<NodeView, "standby">): StandbyF
 /** Returns what a node knows of promotions beside its cluster. */
 export function fencingFigures(
   { fencing }: Pick<NodeView, "fencing">,
-): Pick<NodeFigures, "fencedBy" | "otherPrimaries"> {
+): Pick<NodeFigures, "fencedBy" | "isFenceOrderUnknown" | "otherPrimaries"> {
   const { failover, rivals = [] } = fencing?.view ?? {};
   return {
     ...failover?.outcome === "fenced" && { fencedBy: failover.successor },
+    ...failover?.outcome === "fenced" && failover.isOrderUnknown && { isFenceOrderUnknown: true },
     ...rivals.length > 0 && { otherPrimaries: rivals.map(({ name }) => name) },
   };
 }

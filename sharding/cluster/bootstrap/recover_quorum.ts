@@ -64,6 +64,7 @@ import {
   readIdentity,
   writeText,
 } from "../directory/identity.ts";
+import type { ArchiveState } from "../state/archive_state.ts";
 import { roleOf } from "../state/cluster_role.ts";
 import type { MemberRole } from "../state/member.ts";
 import { readMetaFile } from "../directory/meta_machine.ts";
@@ -80,6 +81,10 @@ export interface RecoverRequest extends HostedFolder {
   readonly isForced?: boolean;
   /** Set to refuse a recovery that leaves `unfencedMembers`. */
   readonly mustFence?: boolean;
+  /** Called before anything is changed, with the archives and the IDs of the cluster. It may refuse by throwing. */
+  beforeChange?(
+    known: { archives: readonly ArchiveState[]; ownIds: readonly string[] },
+  ): Promise<void>;
 }
 
 /** The position of a group's log. */
@@ -191,6 +196,10 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     ...{ nodeName, nodeId, clusterId, lostMembers, fencingArchives, unfencedMembers },
     ...{ groups, newGroupIds, lackingGroupIds },
   };
+  if (lackingGroupIds.length === 0) {
+    const ownIds = [clusterId, state.clusterId, ...state.formerClusterIds ?? []];
+    await request.beforeChange?.({ archives: state.archives, ownIds });
+  }
   if (!isConfirmed) return { ...report, newClusterId: undefined };
   if (lackingGroupIds.length > 0) {
     throw new StorageError(

@@ -23,6 +23,8 @@ export interface FoundPromotion extends PromotionRecord {
    * Known since version 20.
    */
   readonly isAdopted?: true;
+  /** Set if the takeover may have preceded the restore of this cluster. Known since version 20. */
+  readonly isOrderUnknown?: true;
 }
 
 /** The last promotion that a primary has found. */

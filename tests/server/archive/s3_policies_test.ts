@@ -1,7 +1,7 @@
 import { deepEqual, doesNotMatch, equal, match, ok, rejects } from "node:assert/strict";
 import { openStore } from "../../../server/archive/open_store.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { probeAccess } from "../../../storage/mod.ts";
+import { deleteRestoreTraces, probeAccess, putRestoreTrace } from "../../../storage/mod.ts";
 import { untilHolds } from "../../cluster/cluster_life.ts";
 import { freePorts } from "../../support/free_ports.ts";
 import { dutiesOfPolicies, exportCredentials } from "../../support/s3_policies.ts";
@@ -21,6 +21,11 @@ Deno.test("each S3 policy passes its probes, and fails them without any one perm
     const { store } = open(bucket.url(policy));
     const probe = async (): Promise<void> => {
       for (const duty of duties) await probeAccess(store, duty);
+      if (!duties.includes("fence")) return;
+      // Whoever may take over can also record a restore, and dismiss its cluster.
+      const trace = { timeline: "20270101T000000-0123abcd", clusterId: "a".repeat(32), at: 1 };
+      await putRestoreTrace(store, trace);
+      await deleteRestoreTraces(store, () => true);
     };
     await probe();
     deepEqual(await store.list(""), []);
@@ -28,6 +33,8 @@ Deno.test("each S3 policy passes its probes, and fails them without any one perm
       bucket.policies.set(policy, grants.filter((grant) => grant !== removed));
       await rejects(probe, { code: "store_refused" }, `${policy} without ${removed}`);
     }
+    bucket.policies.set(policy, grants);
+    await deleteRestoreTraces(open(bucket.url("Writer")).store, () => true);
   }
 });
 

@@ -15,7 +15,7 @@ import { archiveUrl } from "../switchover/sites.ts";
 import type { Cluster } from "./cluster.ts";
 import { acceptLayout, checkStatus, expectGreen } from "./green.ts";
 import { entryOf, History, newestVersion } from "./history.ts";
-import { loseUnlistedSuccessor } from "./rivals.ts";
+import { loseSuccessor } from "./rivals.ts";
 import { FalseClaimError, type Stage } from "./stage.ts";
 import { versionOf } from "./window.ts";
 
@@ -23,6 +23,8 @@ import { versionOf } from "./window.ts";
 const noticeMs = 10_000;
 /** The time in which the manual promises the problem `split_brain`. */
 const splitBrainMsMax = 120_000;
+/** The time in which a successor must write its records, once it can. */
+const recordMs = 40_000;
 /** The time for which clients try a returned cluster. */
 const trialMs = 8_000;
 
@@ -119,16 +121,26 @@ export async function failOver(stage: Stage): Promise<void> {
   const state = drawOne(random, ["down", "down", "down", "down", "cut off", "cut off", "running"]);
   if (state !== "down" || random.below(4) > 0) await settledTimeline(sites, old.site);
   stage.note(`failover of a primary that is ${state}`);
-  if (state === "down" && stage.plan.subject === "succession" && random.below(2) === 0) {
-    await loseUnlistedSuccessor(stage);
+  const isContested = state === "down" && stage.plan.subject === "succession";
+  const isBlind = isContested && random.below(3) === 0;
+  if (isBlind) {
+    stage.note("promotion without the archive");
+    standby.site.archiveFault = "failing";
+  }
+  if (isContested && random.below(isBlind ? 6 : 2) > 0) {
+    await loseSuccessor(stage, { isListed: isBlind && random.below(4) > 0 });
   }
   if (state === "down") old.stop();
   if (state === "cut off") old.site.archiveFault = "failing";
   await clock.sleep((state === "cut off" ? 5_000 : 0) + random.below(2_000));
   const faults = stage.faults();
-  if (state !== "running" && random.below(3) === 0) faults.strike(standby.site);
+  if (state !== "running" && !isBlind && random.below(3) === 0) faults.strike(standby.site);
   const { text, isForced } = await promote(stage, standby);
   await faults.settle();
+  if (isBlind) {
+    standby.site.archiveFault = undefined;
+    await clock.sleep(recordMs);
+  }
   const time = /promoted with data as of (\S+);/.exec(text)?.[1];
   await inherit(standby, standby.source ?? old, time === undefined ? undefined : versionOf(time));
   [stage.primary, stage.standby] = [standby, undefined];
@@ -157,7 +169,8 @@ export async function failOver(stage: Stage): Promise<void> {
       .some((timeline) => new RegExp(`(?<!from timeline )${timeline}`).test(warnings));
     // The warning excuses only a cluster that really ran beside the others.
     if (isNamed && isForced && cluster.hasRunBeside) stage.note("checked: named as not fenced");
-    else if (isUnknown) {
+    // A promotion without the archive promises nothing at once, but its records follow.
+    else if (isUnknown && (!isBlind || cluster.hasRunBeside)) {
       stage.note("promotion without a promise");
       cluster.stop();
     } else await checkReturn(stage, cluster, `the promotion said\n${text}`);

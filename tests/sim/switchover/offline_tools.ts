@@ -10,7 +10,12 @@ import { restoreFolder, traceRestore } from "../../../server/backup/restore/rest
 import { recoverQuorum } from "../../../sharding/cluster/bootstrap/recover_quorum.ts";
 import { readIdentity, writeIdentity } from "../../../sharding/cluster/directory/identity.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
-import { ArchiveError, withSelectedLogs } from "../../../storage/mod.ts";
+import {
+  ArchiveError,
+  type ObjectStore,
+  withSelectedLogs,
+  wrapStore,
+} from "../../../storage/mod.ts";
 import { DiskImage } from "../disk/disk_image.ts";
 import { SimDisk } from "../disk/sim_disk.ts";
 import { dataDirectory } from "../node/single_node.ts";
@@ -57,26 +62,30 @@ export async function canRecover(sites: Sites, image: DiskImage): Promise<boolea
  * Restores the end of a timeline.
  *
  * @param options.beforeStart Runs between the restore and the first start.
- * @param options.isOutdated As with `--archive-as-of`, it neither counts the takeovers nor leaves a trace.
+ * @param options.isUncounted It can neither read the records of takeovers nor leave a trace.
+ * @param options.from A copy of the archive, which is read instead.
  */
 export async function restore(
   sites: Sites,
   past: string,
-  { beforeStart, isOutdated, ...options }: SiteOptions & {
+  { beforeStart, isUncounted, from = sites.store, ...options }: SiteOptions & {
     readonly beforeStart?: () => Promise<unknown>;
-    readonly isOutdated?: boolean;
+    readonly isUncounted?: boolean;
+    readonly from?: ObjectStore;
   } = {},
 ): Promise<Site> {
-  const store = await withSelectedLogs(sites.store);
+  const store = await withSelectedLogs(from);
   const { version: to } = await (await RecoveryTargets.read({ store, past })).latest();
   const target = { store, folder: `${past}/`, to };
   const configuration = await readConfiguration({ ...target, nowMicros: sites.clock.wallMicros() });
   const [host, name] = [hostOf(sites, new DiskImage()), `restored${sites.all.length}`];
+  const refuse = (): Promise<never> => Promise.reject(new ArchiveError("store_refused", "Denied"));
+  const recordStore = isUncounted ? wrapStore(store, refuse) : undefined;
   const report = await restoreFolder({
-    ...{ ...host, ...target, configuration, isOutdated },
+    ...{ ...host, ...target, configuration, recordStore },
     nodeName: name,
   });
-  if (!isOutdated) await traceRestore(sites.store, target.folder, report);
+  if (!isUncounted) await traceRestore(from, target.folder, report);
   if (options.protocolVersion !== undefined) {
     // An earlier release records its own protocol.
     const identity = await readIdentity(host.disk, dataDirectory);
@@ -92,6 +101,16 @@ export async function restore(
     ...options,
     lone: { name, image: host.disk.image },
   });
+}
+
+/** Copies the archive as it is now. Later changes do not reach the copy. */
+export async function copyArchive(sites: Sites): Promise<ObjectStore> {
+  const copy = sites.storeOf(`s3://copy${sites.all.length}`);
+  for (const { name } of await sites.store.list("")) {
+    const bytes = await sites.store.get(name);
+    if (bytes !== undefined) await copy.put(name, bytes);
+  }
+  return copy;
 }
 
 /** Waits until a cluster ships its log into a timeline that can be restored, and returns that timeline. */

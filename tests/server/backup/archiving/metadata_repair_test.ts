@@ -87,7 +87,7 @@ class Successor {
     for (const kind of ["full", "drill"] as const) await node.archives.run(archiveUrl, kind);
     // These are written without copies, as release 0.6.0 and restores do.
     const at = site.archiveStatus?.state.position ?? 0;
-    await putRestoreTrace(this.store, { timeline: past, clusterId: digits, at }, at);
+    await putRestoreTrace(this.store, { timeline: past, clusterId: digits, at });
     await putMetadata(this.store, `${folder}clock/${versionName(at)}.json`, { samples: [] });
     await this.store.put(abortMarkerName(past, 99), new Uint8Array());
   }

@@ -1,9 +1,15 @@
-import { equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { ArchiveError } from "../../../../storage/mod.ts";
-import { recover, restore, settledTimeline, stop } from "../../../sim/switchover/offline_tools.ts";
+import {
+  copyArchive,
+  recover,
+  restore,
+  settledTimeline,
+  stop,
+} from "../../../sim/switchover/offline_tools.ts";
 import type { Site, Sites } from "../../../sim/switchover/sites.ts";
 import { scenario, write } from "../switchover/pair.ts";
-import { isFenced, override, promote } from "./failover.ts";
+import { isFenced, openStandby, override, promote } from "./failover.ts";
 
 async function assertServes(sites: Sites, site: Site): Promise<void> {
   await sites.until(() => isFenced(site) || site.archiveStatus?.phase === "shipping");
@@ -25,7 +31,7 @@ function denyUploads(method: string): Promise<void> {
 }
 
 /** Leaves it to the first check to count the takeovers that precede a copy. */
-const isOutdated = true;
+const isUncounted = true;
 
 for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const) {
   const options = { west: { clockAheadMs } };
@@ -38,7 +44,7 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       const first = await settledTimeline(sites, east);
       stop(east);
       const beforeStart = (): Promise<unknown> => promote(west, { force: true });
-      await assertServes(sites, await restore(sites, first, { beforeStart, isOutdated }));
+      await assertServes(sites, await restore(sites, first, { beforeStart, isUncounted }));
     },
   );
 
@@ -50,7 +56,7 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       const first = await settledTimeline(sites, east);
       stop(east);
       const restored = await restore(sites, first, {
-        isOutdated,
+        isUncounted,
         beforeStart: () => promote(west, { force: true }).then(() => sites.clock.sleep(20_000)),
       });
       await assertServes(sites, restored);
@@ -74,13 +80,13 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       stop(east);
       const beforeStart = async (): Promise<void> => {
         await restore(sites, first, {
-          isOutdated,
+          isUncounted,
           beforeStart: () => promote(west, { force: true }).then(() => sites.clock.sleep(5_000)),
         });
       };
       const unlisted = await restore(sites, first, {
         beforeStart,
-        isOutdated,
+        isUncounted,
         beforeArchiveCall: denyUploads,
       });
       await west.restart(5_000);
@@ -98,7 +104,7 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       const first = await settledTimeline(sites, east);
       stop(east);
       const restored = await restore(sites, first, {
-        isOutdated,
+        isUncounted,
         beforeStart: () => promote(west, { force: true }).then(() => sites.clock.sleep(5_000)),
         beforeArchiveCall: () => sites.clock.sleep(2_000),
       });
@@ -114,7 +120,7 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
       const first = await settledTimeline(sites, east);
       stop(east);
       const restored = await restore(sites, first, {
-        isOutdated,
+        isUncounted,
         beforeStart: () => promote(west, { force: true }).then(() => sites.clock.sleep(5_000)),
         beforeArchiveCall: denyUploads,
       });
@@ -127,6 +133,54 @@ for (const [clocks, clockAheadMs] of [["agree", 0], ["differ", 60_000]] as const
     },
   );
 }
+
+for (const clockAheadMs of [-600_000, 0, 600_000]) {
+  // The successor is idle, so the copy must probe it.
+  for (const order of ["earlier", "later", "earlier but lost"]) {
+    scenario(`a takeover that an outdated archive lacks is ${order} (${clockAheadMs} ms)`, {
+      west: { clockAheadMs },
+    }, async ({ sites, east, west }) => {
+      const first = await settledTimeline(sites, east);
+      stop(east);
+      const from = await copyArchive(sites);
+      const takeOver = async (): Promise<void> => {
+        await promote(west, { force: true });
+        await settledTimeline(sites, west);
+        if (order === "earlier but lost") stop(west);
+        await sites.clock.sleep(5_000);
+      };
+      if (order !== "later") await takeOver();
+      const beforeStart = order === "later" ? takeOver : () => sites.clock.sleep(20_000);
+      const restored = await restore(sites, first, { from, beforeStart });
+      if (order === "earlier") {
+        await assertServes(sites, restored);
+        await west.restart(0);
+        await restored.restart(0);
+        return await assertServes(sites, restored);
+      }
+      await sites.until(async () => {
+        ok(await write(restored) !== "committed");
+        return isFenced(restored);
+      }, 30_000);
+      const { failover } = restored.members.get(restored.name)?.node.fencing.view ?? {};
+      deepEqual([failover?.outcome, failover?.isOrderUnknown], ["fenced", true]);
+    });
+  }
+}
+
+scenario("a copy passes over an earlier takeover, and obeys a later one", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const first = await settledTimeline(sites, east);
+  stop(east);
+  const from = await copyArchive(sites);
+  await promote(west, { force: true });
+  await settledTimeline(sites, west);
+  await sites.clock.sleep(65_000);
+  const next = await openStandby(sites, west);
+  stop(west);
+  const beforeStart = (): Promise<unknown> => promote(next, { force: true });
+  await assertFenced(sites, await restore(sites, first, { from, beforeStart }));
+});
 
 scenario("a copy that grows before its first upload is fenced once", {}, async (pair) => {
   const { sites, east, west } = pair;
@@ -180,19 +234,26 @@ scenario("a copy at protocol 19 adopts no record", {}, async ({ sites, east, wes
   equal(restored.members.get(restored.name)?.node.fencing.view.failover, undefined);
 });
 
-scenario("corrupt records of the lineage do not stop a copy", {}, async ({ sites, east, west }) => {
-  const first = await settledTimeline(sites, east);
-  stop(east);
-  const restored = await restore(sites, first, { archiveFault: "failing" });
-  await promote(west, { force: true });
-  const successor = await settledTimeline(sites, west);
-  stop(west);
-  for (const name of [`promoted/${first}-1.json`, `past/${successor}.json`]) {
-    await sites.store.put(name, new Uint8Array(3));
-  }
-  restored.archiveFault = undefined;
-  await assertServes(sites, restored);
-});
+scenario(
+  "corrupt records of the lineage do not lift the fence of a copy",
+  {},
+  async ({ sites, east, west }) => {
+    const first = await settledTimeline(sites, east);
+    stop(east);
+    const restored = await restore(sites, first, { archiveFault: "failing" });
+    await promote(west, { force: true });
+    const successor = await settledTimeline(sites, west);
+    stop(west);
+    for (const name of [`promoted/${first}-1.json`, `past/${successor}.json`]) {
+      await sites.store.put(name, new Uint8Array(3));
+    }
+    await restored.restart(2_000);
+    restored.archiveFault = undefined;
+    await assertFenced(sites, restored);
+    await override(restored);
+    await assertServes(sites, restored);
+  },
+);
 
 scenario("a second forced recovery of a copy replaces the first", {}, async ({ sites, east }) => {
   const first = await settledTimeline(sites, east);
@@ -212,7 +273,7 @@ scenario("a copy that first starts days after a promotion serves", {}, async (pa
   const first = await settledTimeline(sites, east);
   stop(east);
   const restored = await restore(sites, first, {
-    isOutdated,
+    isUncounted,
     beforeStart: () => promote(west, { force: true }).then(() => stop(west)),
     ...{ clockAheadMs: 3 * 86_400_000, archiveFault: "hanging" },
   });

@@ -10,6 +10,7 @@ import {
 import type { Site, Sites } from "../../../sim/switchover/sites.ts";
 import { scenario, write } from "../switchover/pair.ts";
 import {
+  assertFencedOnReturn,
   assertServesAfterRestart,
   isFenced,
   openStandby,
@@ -84,31 +85,102 @@ scenario(
   },
 );
 
-for (const clockAheadMs of [0, 600_000]) {
-  scenario(`an earlier successor that returns ${clockAheadMs} ms ahead fences no later one`, {
+for (const clockAheadMs of [-600_000, 0, 600_000]) {
+  for (const kind of ["promoted", "restored"]) {
+    // Guarantee: BAK-11
+    scenario(`a promotion without the archive fences a ${kind} cluster ${clockAheadMs} ms ahead`, {
+      west: { clockAheadMs },
+    }, async ({ sites, east, west }) => {
+      const first = await settledTimeline(sites, east);
+      const spare = await openStandby(sites, east);
+      stop(east);
+      // It neither follows the first successor, nor learns its time.
+      spare.archiveFault = "failing";
+      if (kind === "promoted") await promote(west, { force: true });
+      const earlier = kind === "promoted" ? west : await restore(sites, first, { clockAheadMs });
+      await settledTimeline(sites, earlier);
+      stop(earlier);
+      await promote(spare, { force: true });
+      spare.archiveFault = undefined;
+      await settledTimeline(sites, spare);
+      await sites.clock.sleep(20_000);
+      await assertFencedOnReturn(sites, earlier);
+      equal(await write(spare), "committed");
+      await assertServesAfterRestart(sites, spare);
+    });
+  }
+
+  scenario(`a promotion without the archive fences a primary ${clockAheadMs} ms ahead`, {
+    east: { clockAheadMs },
+  }, async ({ sites, east, west }) => {
+    await settledTimeline(sites, east);
+    west.archiveFault = "failing";
+    await sites.clock.sleep(125_000);
+    equal(await write(east), "committed");
+    await sites.clock.sleep(3_000);
+    stop(east);
+    await promote(west, { force: true });
+    west.archiveFault = undefined;
+    await sites.clock.sleep(20_000);
+    await assertFencedOnReturn(sites, east);
+  });
+
+  for (const outageMs of [0, 400_000]) {
+    scenario(
+      `a recovery that is ${outageMs} ms late fences a copy ${clockAheadMs} ms ahead`,
+      {},
+      async (pair) => {
+        const { sites, east } = pair;
+        const first = await settledTimeline(sites, east);
+        stop(east);
+        const restored = await restore(sites, first, { clockAheadMs });
+        await settledTimeline(sites, restored);
+        stop(restored);
+        const survivor = await recover(
+          sites,
+          east,
+          outageMs > 0 ? { archiveFault: "failing" } : {},
+        );
+        await sites.clock.sleep(outageMs);
+        survivor.archiveFault = undefined;
+        await sites.clock.sleep(40_000);
+        await assertFencedOnReturn(sites, restored);
+      },
+    );
+  }
+
+  scenario(`both sides report a running successor ${clockAheadMs} ms ahead`, {
     west: { clockAheadMs },
   }, async ({ sites, east, west }) => {
     const spare = await openStandby(sites, east);
     stop(east);
-    // It neither follows the first successor, nor learns its time.
     spare.archiveFault = "failing";
     await promote(west, { force: true });
     await settledTimeline(sites, west);
-    stop(west);
     await promote(spare, { force: true });
+    await sites.clock.sleep(30_000);
     spare.archiveFault = undefined;
-    await settledTimeline(sites, spare);
-    await sites.clock.sleep(20_000);
-    await west.restart(2_000);
-    await sites.clock.sleep(20_000);
-    equal(await write(spare), "committed");
-    await assertServesAfterRestart(sites, spare);
+    await assertSplitBrain(sites, [west, spare]);
+    // Neither has more than the archive to go by after a restart.
+    await sites.clock.sleep(200_000);
+    for (const site of [west, spare]) await site.restart(0);
+    await sites.clock.sleep(80_000);
+    await assertSplitBrain(sites, [west, spare]);
   });
+
+  scenario(
+    `both sides report a trial copy ${clockAheadMs} ms ahead`,
+    {},
+    async ({ sites, east }) => {
+      const trial = await restore(sites, await settledTimeline(sites, east), { clockAheadMs });
+      await assertSplitBrain(sites, [east, trial]);
+    },
+  );
 }
 
-for (const isOutdated of [false, true]) {
+for (const isUncounted of [false, true]) {
   scenario(
-    `a new second archive exposes no copy to an earlier takeover (${isOutdated})`,
+    `a new second archive exposes no copy to an earlier takeover (${isUncounted})`,
     {},
     async (pair) => {
       const { sites, east, west } = pair;
@@ -120,7 +192,7 @@ for (const isOutdated of [false, true]) {
       const limits = { everyMs: 1_000, backlogBytesMax: 2 ** 30, flags: {} };
       const secondArchive = { target: "s3://new", store: sites.storeOf("s3://new"), ...limits };
       const restored = await restore(sites, first, {
-        isOutdated,
+        isUncounted,
         secondArchive,
         archiveFault: "failing",
       });

@@ -1,5 +1,14 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { putRestoreTrace, restoreTraces, silenceMicrosMax } from "../../../../storage/mod.ts";
+import { SwitchoverProcedure } from "../../../../server/backup/switchover_procedure.ts";
+import {
+  dropTimeline,
+  expireTimelines,
+  namedKeys,
+  putNamedMarker,
+  putRestoreTrace,
+  restoreTraces,
+  silenceMicrosMax,
+} from "../../../../storage/mod.ts";
 import {
   onlyRecords,
   recover,
@@ -158,29 +167,115 @@ scenario("a promotion names a successor in another archive", {
   deepEqual(unfencedIn(plan), [`${first} unlisted`]);
 });
 
+/** Returns what the status of a cluster says of the clusters without a timeline. */
+async function notesOf(site: Site): Promise<string> {
+  const notes = await site.insist(({ fencing }, options) => fencing.unlisted(options));
+  ok(notes !== undefined);
+  return notes.join();
+}
+
+async function dismiss(site: Site, clusterId: string): Promise<boolean> {
+  return (await site.insist(({ fencing }) => fencing.dismissCluster(clusterId))).isDone;
+}
+
 scenario(
-  "a takeover names a copy in another archive, and needs force unless the source has long gone on",
+  "a takeover needs force for a copy of any age, until it is dismissed",
   {},
   async (pair) => {
     const { sites, east, west } = pair;
     const timeline = await settledTimeline(sites, east);
-    const at = sites.clock.wallMicros() - 2 * silenceMicrosMax;
-    await putRestoreTrace(sites.store, { timeline, clusterId: "a".repeat(32), at }, 0);
-    await restore(sites, timeline, { archive: "s3://other" });
-    const traces = await restoreTraces(sites.store);
-    deepEqual(traces.map((trace) => trace.at > at), [true], "The old trace is deleted");
-    const named = new RegExp(`the copy ${traces[0].clusterId}`);
-    match((await pair.procedure().plan(west.peer, "http://west")).warnings.join(), named);
-    await sites.clock.sleep(65_000);
+    const [clusterId, at] = ["a".repeat(32), sites.clock.wallMicros() - 2 * silenceMicrosMax];
+    await putRestoreTrace(sites.store, { timeline, clusterId, at });
+    const command = new RegExp(`ankylo fencing dismiss --cluster ${clusterId}`);
+    for (const site of [east, west]) match(await notesOf(site), command);
+    await rejects(pair.procedure().plan(west.peer, "http://west"), command);
     stop(east);
-    const trial = { timeline, clusterId: "b".repeat(32), at: traces[0].at - 2 * 3_600_000_000 };
-    await putRestoreTrace(sites.store, trial, 0);
-    const { refusal, warnings } = await planOf(west);
+    const { refusal } = await planOf(west);
     equal(refusal?.code, "unfenced");
-    deepEqual(refusal?.reason.match(/\b[0-9a-f]{32}\b/g), [traces[0].clusterId]);
-    match(warnings.join(), new RegExp(`the copy ${trial.clusterId}`));
+    match(refusal.reason, command);
+    deepEqual([await dismiss(west, "b".repeat(32)), await dismiss(west, clusterId)], [false, true]);
+    deepEqual([await restoreTraces(sites.store), await notesOf(west)], [[], ""]);
+    await promote(west);
   },
 );
+
+scenario("a forced switchover names a copy for the last time", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  await restore(sites, await settledTimeline(sites, east), { archive: "s3://other" });
+  const procedure = new SwitchoverProcedure({
+    primary: east.peer,
+    clock: sites.clock,
+    timeoutMs: 10_000,
+    force: true,
+  });
+  await procedure.switchOver(await procedure.plan(west.peer, "http://west"));
+  await settledTimeline(sites, west);
+  equal(await notesOf(west), "");
+});
+
+scenario("a promotion without the archive leaves a copy to the next takeover", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const first = await settledTimeline(sites, east);
+  stop(east);
+  await restore(sites, first, { archive: "s3://other" });
+  west.archiveFault = "failing";
+  await promote(west, { force: true });
+  west.archiveFault = undefined;
+  const next = await openStandby(sites, west);
+  deepEqual(unfencedIn(await planOf(next, { force: true })), [`${first} unlisted`]);
+});
+
+for (const isCorrupt of [false, true]) {
+  scenario(`a successor is named until it is dismissed (corrupt: ${isCorrupt})`, {
+    west: { archive: "s3://other" },
+  }, async ({ sites, east, west }) => {
+    const first = await settledTimeline(sites, east);
+    const spare = await openStandby(sites, east);
+    stop(east);
+    await promote(west);
+    if (isCorrupt) await sites.store.put(`promoted/${first}-1.json`, new Uint8Array(3));
+    const [, id] = /--cluster ([\w-]+)/.exec(await notesOf(spare)) ?? [];
+    ok(await dismiss(spare, id));
+    deepEqual(unfencedIn(await planOf(spare, { force: true })), []);
+    await assertFencedOnReturn(sites, east);
+  });
+}
+
+scenario("switchovers between two archives leave nothing to name", {
+  west: { archive: "s3://other" },
+}, async (pair) => {
+  const { sites, east, west } = pair;
+  await pair.switchOver();
+  await sites.clock.sleep(20_000);
+  await pair.switchOver(west.peer, east.peer);
+  await settledTimeline(sites, east);
+  equal(await notesOf(east), "");
+});
+
+scenario("traces are deleted with the history that they belong to", {}, async (pair) => {
+  const { sites, sites: { store, clock }, east } = pair;
+  const timeline = await settledTimeline(sites, east);
+  const ids = async (): Promise<string[]> =>
+    (await restoreTraces(store)).map(({ clusterId }) => clusterId);
+  await putRestoreTrace(store, { timeline, clusterId: "old", at: 1_000_000 });
+  await clock.sleep(5_000);
+  await putRestoreTrace(store, { timeline, clusterId: "new", at: clock.wallMicros() });
+  await putNamedMarker(store, "old");
+  const request = { store, clock, timeline, keepMs: 0, keepFullCount: 1 };
+  await expireTimelines({ ...request, keepMs: Infinity });
+  await expireTimelines({ ...request, isDryRun: true });
+  deepEqual(await ids(), ["old", "new"]);
+  await expireTimelines(request);
+  deepEqual([await ids(), await namedKeys(store)], [["new"], new Set()]);
+  const trial = await restore(sites, timeline);
+  const trialTimeline = await settledTimeline(sites, trial);
+  for (const site of sites.all) stop(site);
+  await clock.sleep(700_000);
+  await dropTimeline({ store, clock, timeline: trialTimeline });
+  deepEqual(await ids(), ["new"]);
+  await dropTimeline({ store, clock, timeline });
+  deepEqual(await ids(), []);
+});
 
 scenario("a standby of an earlier timeline fences an unlisted successor", {}, async (pair) => {
   const { sites, east } = pair;

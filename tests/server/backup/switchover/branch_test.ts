@@ -2,6 +2,7 @@ import { deepEqual, equal, fail, ok } from "node:assert/strict";
 import { findMoment } from "../../../../server/cli/backup/archive_moment.ts";
 import {
   ArchiveError,
+  deleteRestoreTraces,
   listTimelineRecords,
   putTimelineRecord,
   type TimelineRecord,
@@ -100,6 +101,8 @@ scenario(
       );
       if (!outcome.isDone) return outcome.code;
       await site.insist((node) => standbyOf(node).ended(() => {}));
+      // The copy is a trial, which would otherwise hold up the next switchover.
+      await deleteRestoreTraces(sites.store, () => true);
       return (await site.contents()).get("k");
     };
     const before = await commit(east, putText("k", "east"));

@@ -1,5 +1,6 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
+import { groupDirectory, metaGroupId } from "../../../../sharding/cluster/directory/data_folder.ts";
 import {
   heldShards,
   readIdentity,
@@ -7,7 +8,8 @@ import {
 } from "../../../../sharding/cluster/directory/identity.ts";
 import { DenoDisk } from "../../../../storage/env/mod.ts";
 import { filesOf } from "../../node/folder_files.ts";
-import { cli, withNode } from "../harness.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
+import { cli, type RunVerb, withNode } from "../harness.ts";
 
 Deno.test("recover-quorum tells what it would do, and does it with --yes", async () => {
   await withNode(async (run, server, folder) => {
@@ -48,6 +50,85 @@ Deno.test("recover-quorum without --yes neither repairs the log nor encrypts a f
       deepEqual([exitCode, stderr], [0, ""]);
       ok(isDeepStrictEqual(filesOf(disk, directory), before), `changed with [${flags}]`);
     }
+  });
+});
+
+async function passes(result: ReturnType<RunVerb>): Promise<string> {
+  const { exitCode, stdout, stderr } = await result;
+  equal(exitCode, 0, stdout + stderr);
+  return stdout;
+}
+
+/** Restores the archive into a directory, and returns the ID of the new cluster. */
+async function restoreInto(directory: string, from: string): Promise<string> {
+  const args = ["restore", "--to", "latest", "--from", from, "--data-dir", directory, "-o", "json"];
+  return JSON.parse(await passes(cli(args))).clusterId;
+}
+
+Deno.test("recover-quorum needs --force for a restored copy that was not dismissed", async () => {
+  await withFolder(async (base) => {
+    const archive = `file://${base}/archive`;
+    await withNode(async (run, server, folder) => {
+      for (const words of ["put a 1", "backup full", "backup drill", "backup verify"]) {
+        await passes(run(words.split(" ")));
+      }
+      doesNotMatch(await passes(run(["status", "--strict"])), /takeover/, "a drill leaves nothing");
+      const ids: string[] = [];
+      for (const name of ["first", "second", "third"]) {
+        ids.push(await restoreInto(`${base}/${name}`, archive));
+      }
+      const commandsIn = (text: string): string[][] =>
+        [...text.matchAll(/`ankylo (fencing dismiss[^`]+)`/g)].map((found) => found[1].split(" "));
+      const shown = commandsIn(await passes(run(["status", "--strict"])));
+      deepEqual(shown.map((words) => words[3]).sort(), ids.toSorted());
+      await passes(run(["backup", "verify"]));
+      await passes(cli(shown[0]));
+      await passes(run(["backup", "verify"]));
+      equal((await cli(shown[0])).exitCode, 1, "its trace is gone");
+      await server.stop();
+
+      const [disk, directory] = [new DenoDisk(), `${folder}/data`];
+      const args = ["recover-quorum", "--data-dir", directory];
+      match(await passes(cli(args)), /Not fenced, so the recovery needs --force: the cluster/);
+      match(await passes(cli([...args, "--archive", `${base}/archive/`])), /Not fenced, so/);
+      const before = readIdentity(disk, directory);
+      const { exitCode, stderr } = await cli([...args, "--yes"]);
+      equal(exitCode, 1);
+      match(stderr, /Two clusters could accept writes: .*--force/);
+      deepEqual(readIdentity(disk, directory), before);
+      const named = commandsIn(stderr);
+      equal(named.length, 2);
+      await passes(cli(named[0]));
+      const done = JSON.parse(await passes(cli([...args, "--yes", "--force", "-o", "json"])));
+      deepEqual(commandsIn(done.unfencedClusters.join()), [named[1]]);
+      await passes(cli([...args, "--yes"]));
+
+      Deno.renameSync(`${base}/archive`, `${base}/moved`);
+      const unread = await cli([...args, "--yes"]);
+      equal(unread.exitCode, 1);
+      match(unread.stderr, /it is unknown which clusters are fenced through file:/);
+      equal((await cli([...args, "--archive", `${base}/moved`])).exitCode, 2);
+      await passes(cli([...args, "--yes", "--force"]));
+    }, { archive });
+  });
+});
+
+Deno.test("recover-quorum needs --force if no archive can fence the lost members", async () => {
+  await withNode(async (_run, server, folder) => {
+    await server.stop();
+    const [disk, directory] = [new DenoDisk(), `${folder}/data`];
+    const identity = readIdentity(disk, directory);
+    ok(identity !== undefined);
+    // Without a meta file, the founders are the members.
+    const meta = groupDirectory(directory, metaGroupId);
+    for (const { name } of disk.list(meta)) Deno.removeSync(`${meta}/${name}`, { recursive: true });
+    const founders = [...identity.founders, { ...identity.founders[0], nodeId: 2, name: "lost" }];
+    await writeIdentity(disk, directory, { ...identity, founders });
+    const args = ["recover-quorum", "--data-dir", directory, "--yes"];
+    const { exitCode, stderr } = await cli(args);
+    equal(exitCode, 1);
+    match(stderr, /to fence lost, .*--force/);
+    match(await passes(cli([...args, "--force"])), /Not fenced: lost\./);
   });
 });
 

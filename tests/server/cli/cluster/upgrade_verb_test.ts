@@ -109,9 +109,11 @@ Deno.test("upgrade works with links, a switchover, a restore and a forced recove
     }
     match(await output(west("upgrade")), /ready\ndowngrade: possible/);
 
-    await output(
-      cli(["restore", "--from", archive, "--to", "latest", "--data-dir", `${folder}/restored`]),
+    const restore = ["restore", "--from", archive, "--to", "latest", "-o", "json"];
+    const { clusterId } = JSON.parse(
+      await output(cli([...restore, "--data-dir", `${folder}/restored`])),
     );
+    await output(east("fencing", "dismiss", "--cluster", clusterId));
     await output(east("switchover", "--yes", "--to", standby.server.url));
     for (const run of [east, standby]) {
       match(await output(run("upgrade")), /finalized\ndowngrade: not possible/);
