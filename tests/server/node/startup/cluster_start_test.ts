@@ -1,18 +1,18 @@
 import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
-import { readIdentity } from "../../../sharding/cluster/directory/identity.ts";
-import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import { SeededRandom } from "../../../storage/env/mod.ts";
-import { crashed, damageName, damages } from "../../sim/disk/disk_damage.ts";
+import { readIdentity } from "../../../../sharding/cluster/directory/identity.ts";
+import { ShardMap } from "../../../../sharding/shard/model/shard_map.ts";
+import { SeededRandom } from "../../../../storage/env/mod.ts";
+import { crashed, damageName, damages } from "../../../sim/disk/disk_damage.ts";
 import {
   foundersOf,
   openMembers,
   type Power,
   SimMember,
   simWorld,
-} from "../../sharding/cluster/sim_members.ts";
-import { TestCluster } from "../../support/sharding/test_cluster.ts";
-import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
-import { compareWithMembers } from "../../support/server/node_inspection.ts";
+} from "../../../sharding/cluster/sim_members.ts";
+import { TestCluster } from "../../../support/sharding/test_cluster.ts";
+import { dataDirectory, TestNode } from "../../../support/sharding/test_node.ts";
+import { compareWithMembers } from "../../../support/server/node_inspection.ts";
 
 // Guarantee: CON-1
 Deno.test("Node.open() makes a cluster of three, each of which takes writes and linearizable reads", async () => {
