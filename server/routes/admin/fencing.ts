@@ -10,7 +10,7 @@ import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { keyJson, storedJson } from "../../wire/entries.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { givenMoment, text } from "../../wire/fields.ts";
+import { givenMoment, nonEmptyText } from "../../wire/fields.ts";
 import { withRoleType } from "../../queues/formats/role_type.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
@@ -76,7 +76,7 @@ export function fencingRoutes() {
         cluster:
           "Instead, stop naming the cluster with this ID, which has no timeline in the archive",
       },
-      query: { cluster: text },
+      query: { cluster: nonEmptyText },
       answer: fencingSchema,
       problems: ["refused", "no_leader"],
       async handle(exchange, { cluster }) {
