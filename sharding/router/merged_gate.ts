@@ -25,7 +25,7 @@ import type { VersionGiver } from "../shard/replica/given_versions.ts";
 import { checkKept, isAbandoned } from "../shard/model/abandoned_span.ts";
 import { untilDeadline } from "../shard/model/deadline_timers.ts";
 import { answerMsMax, checkDeadline, unanswered } from "../shard/model/failures.ts";
-import { treeRange } from "../shard/model/key_codec.ts";
+import { type TreeRange, treeRange } from "../shard/model/key_codec.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
 import {
   checkGiven,
@@ -46,7 +46,10 @@ export interface MergedGateConfig {
     & Partial<Pick<ReadGate, "canSnapshot" | "snapshot">>
   )[];
   /** All shards on this node. */
-  readonly replica: Pick<ReplicaView, "closedVersion" | "watermark" | "horizons" | "abandoned">;
+  readonly replica: Pick<
+    ReplicaView,
+    "closedVersion" | "watermark" | "horizons" | "abandoned" | "retentionMicros"
+  >;
   /** Returns the oldest version that all still keep, if their horizons are only known from a while ago. */
   readonly keptVersion?: () => number;
   readonly oracle: VersionGiver;
@@ -147,7 +150,9 @@ export class MergedGate {
     const { gates, replica, keptVersion } = this.#config;
     const { maxStalenessMicros = 0, sessionVersion = 0 } = options.freshness ?? {};
     const shards = this.#shardsOf(options);
-    const recent = this.#recent.within(maxStalenessMicros / microsPerMs, shards);
+    // The client needs time to watch from the version, or to read more at it.
+    const ageMicrosMax = Math.min(maxStalenessMicros, this.#shortestRetentionMicros(options) / 2);
+    const recent = this.#recent.within(ageMicrosMax / microsPerMs, shards);
     if (recent === undefined) return await this.#shared(options);
     const version = Math.max(recent, replica.closedVersion);
     const isUsable = (): boolean =>
@@ -199,11 +204,22 @@ export class MergedGate {
     return isOneCall ? this.#snapshot(shards, deadlineMs) : this.#drawAndClose(shards, deadlineMs);
   }
 
-  #isBelowHorizon(version: number, { keys, range = {} }: GateOptions): boolean {
+  #isBelowHorizon(version: number, options: GateOptions): boolean {
     const { horizons } = this.#config.replica;
-    const ranges = keys?.map((key) => ({ start: key, end: `${key}\0` })) ?? [range];
-    return ranges.map(treeRange)
-      .some(({ start, end }) => version < horizonOver(horizons, start, end));
+    return treeRangesOf(options).some(({ start, end }) =>
+      version < horizonOver(horizons, start, end)
+    );
+  }
+
+  /** Returns the default retention, or that of a rule for some keys of a read if it is shorter. */
+  #shortestRetentionMicros(options: GateOptions): number {
+    const { horizons: { rules }, retentionMicros } = this.#config.replica;
+    if (rules.length === 0) return retentionMicros;
+    const ranges = treeRangesOf(options);
+    const applying = rules.filter(({ prefix, isRetired }) =>
+      !isRetired && ranges.some((range) => hasKeysWithPrefix(range, prefix))
+    );
+    return Math.min(retentionMicros, ...applying.map((rule) => rule.retentionMicros ?? 0));
   }
 
   /** Returns a new version that some shards have closed, by one call to the oracle's node if that succeeds. */
@@ -279,6 +295,14 @@ export class MergedGate {
     });
     return gathering;
   }
+}
+
+function treeRangesOf({ keys, range = {} }: GateOptions): TreeRange[] {
+  return (keys?.map((key) => ({ start: key, end: `${key}\0` })) ?? [range]).map(treeRange);
+}
+
+function hasKeysWithPrefix({ start, end }: TreeRange, prefix: string): boolean {
+  return start.startsWith(prefix) || (start < prefix && prefix < end);
 }
 
 function allReached(

@@ -26,6 +26,7 @@ function open(shardCount: number = 3) {
   const oracle = { known: 40, draw: () => Promise.resolve(++oracle.known) };
   const replica = {
     watermark: 0,
+    retentionMicros: 600_000_000,
     horizons: noHorizons,
     abandoned: undefined,
     get closedVersion() {
