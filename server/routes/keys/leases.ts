@@ -102,6 +102,7 @@ export const leaseRoutes = tagged("Leases", [
       );
       const chosen = etcdId === undefined ? undefined : BigInt(etcdId);
       const done = await grantLease(exchange, { ttlMs, etcdId: chosen, identity });
+      exchange.advanceSession(done.version ?? 0);
       return exchange.answerObject({ id: done.id, ttlMs });
     },
   }),
@@ -123,13 +124,12 @@ export const leaseRoutes = tagged("Leases", [
       const freshness = exchange.freshness(consistency);
       const { caller, context, deadlineMs } = exchange;
       // Leases belong to no key, so the owner filters them instead of key permissions.
-      const database = context.database as Pick<Database, "read">;
+      const database = context.database as Pick<Database, "read" | "fresh">;
       const owner = caller.rights.isAll ? undefined : caller.id;
       const question = { range: {}, limit, after, owner };
-      const { leases, hasMore } = await database.read("leases", question, {
-        deadlineMs,
-        freshness,
-      });
+      const at = await database.fresh({ deadlineMs, freshness });
+      const { leases, hasMore } = await database.read("leases", question, { deadlineMs, at });
+      exchange.advanceSession(at);
       return exchange.answerObject({
         leases: leases.map(summaryOf),
         cursor: hasMore ? leases[leases.length - 1].id : null,
@@ -171,6 +171,7 @@ export const leaseRoutes = tagged("Leases", [
     problems: [...readProblems, "upgrading", "lease_not_found"],
     async handle(exchange) {
       const { keys = [], remainingMs = 0, ...found } = await runOnPath(exchange, "inspect");
+      exchange.advanceSession(found.version ?? 0);
       // The token may have lost a permission since it attached them.
       const shown = keys.filter((key) => exchange.caller.rights.has("read", key));
       const binary = shown.filter((key) => keyText(key) === undefined);

@@ -59,23 +59,27 @@ export interface InspectionStore extends QueueStore {
   readonly isStale: boolean;
 }
 
-/** Returns a store that reads at the consistency level of a query. */
+/** Returns a store that reads at the consistency level of a query, and advances the session to what it reads. */
 export function inspectionStoreOf(
   exchange: Exchange,
   query: Parameters<Exchange["freshness"]>[0],
 ): InspectionStore {
   const freshness = exchange.freshness(query);
   const store = storeOf(exchange);
-  if (freshness === undefined) return { ...store, isStale: false };
   const { database } = store;
+  const seen = <Result extends { readonly version: number }>(result: Result): Result => {
+    exchange.advanceSession(result.version);
+    return result;
+  };
   return {
     ...store,
-    isStale: true,
+    isStale: freshness !== undefined,
     database: {
-      get: (key, options) => database.get(key, { ...options, freshness }),
-      scan: (range, options) => database.scan(range, { ...options, freshness }),
-      count: (range, options) => database.count(range, { ...options, freshness }),
-      fresh: (options) => database.fresh({ ...options, freshness }),
+      get: (key, options) => database.get(key, { freshness, ...options }).then(seen),
+      scan: (range, options) => database.scan(range, { freshness, ...options }).then(seen),
+      count: (range, options) => database.count(range, { freshness, ...options }).then(seen),
+      fresh: async (options) =>
+        seen({ version: await database.fresh({ freshness, ...options }) }).version,
       getNow: (key) => database.getNow(key),
       reach: (version, options) => database.reach(version, options),
       hold: (holder, options) => database.hold(holder, options),

@@ -45,7 +45,7 @@ export interface LeaseSummary {
 export type LeaseResult =
   | LeaseSummary & {
     readonly outcome: "done";
-    /** Of `revoke`: the keys are gone at this version. */
+    /** Of `grant`, `inspect` and `revoke`: a read at this version sees the result. Release 0.6.0 sets it for `revoke`. */
     readonly version?: number;
     /** Of `inspect`. */
     readonly remainingMs?: number;

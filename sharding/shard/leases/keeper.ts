@@ -143,7 +143,8 @@ export class LeaseKeeper {
     const keys = await attachedKeys(id, { ...this.#config, deadlineMs });
     if (lease.end !== undefined || this.#reaper !== reaper) throw askAgain();
     const remainingMs = Math.floor(lease.deadlineMs - this.#config.clock.monotonicMs());
-    return { ...done, keys, remainingMs: Math.min(ttlMs, Math.max(0, remainingMs)) };
+    const version = this.#config.replica.lastVersion;
+    return { ...done, keys, version, remainingMs: Math.min(ttlMs, Math.max(0, remainingMs)) };
   }
 
   /** A timer that starts later than this call is at its full TTL anyway. */
@@ -197,7 +198,7 @@ export class LeaseKeeper {
     if (granted === undefined || granted.record.isClosed) return { outcome: "lease_not_found" };
     if (granted.end !== undefined) throw askAgain();
     counts.grantedCount++;
-    return { outcome: "done", id, ttlMs, owner: token };
+    return { outcome: "done", id, ttlMs, owner: token, version: result.version };
   }
 
   async #revoke(lease: LedLease, reaper: Reaper, deadlineMs: number): Promise<void> {
