@@ -32,7 +32,10 @@ const transferShareMax = 1 / 8;
 
 const none: Action = { kind: "none" };
 
-/** Returns the result of the first rule that applies. A rule that returns `none` blocks the later ones. */
+/**
+ * Returns the result of the first rule that applies. A rule returns undefined to pass to the next one, or `none` to
+ * leave the group alone in this round.
+ */
 export function nextAction(facts: GroupFacts): Action | Check {
   if (!isManaged(facts)) return none;
   return reconcileMembership(facts) ??
@@ -97,10 +100,12 @@ function continueMove(facts: GroupFacts): Action | undefined {
   const { selfId, state, placement, membership } = facts;
   if (placement?.before === undefined) return undefined;
   const successorId = bestSuccessor(facts);
+  // A leader cannot swap itself for the new replica in its zone or on its machine.
   if (successorId !== undefined && !facts.isUnverified && isInTheWay(planInput(facts))) {
     return transfer("replica_swap", successorId);
   }
 
+  // Once all placed nodes vote, a leader among them finishes the move. Any other leader transfers to one of them.
   const nodeIds = placement.nodes.filter((nodeId) => !state.removedIds.includes(nodeId));
   if (!nodeIds.every((nodeId) => membership.voters.includes(nodeId))) return undefined;
   if (nodeIds.includes(selfId)) {

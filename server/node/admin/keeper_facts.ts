@@ -193,8 +193,9 @@ function metaVoters(
 function shardVoters(parts: KeeperParts): readonly NodeId[] | undefined {
   const { metaGroup: { membership: { voters } }, machine: { state } } = parts;
   const expected = expectedMetaVoters(parts);
+  if (expected === undefined) return undefined;
   const hasRemovedVoter = voters.some((nodeId) => state.removedIds.includes(nodeId));
-  return expected === undefined || hasRemovedVoter ? expected : voters;
+  return hasRemovedVoter ? expected : voters;
 }
 
 /** Returns the removed members that still vote in a placed shard. Outside the meta group, one could lead it forever. */

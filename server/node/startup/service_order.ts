@@ -71,7 +71,7 @@ export function serviceOrder(env: Environment, components: Components): readonly
       name: "router",
       start: () => {
         router.start(shards.serving);
-        // Additional data threads reach even unplaced shards through the reports of their holders.
+        // An additional data thread has no replica of an unplaced shard. It finds one from the reports of this node.
         const reportToThreads = (): void => {
           if (holdsData && machine.state.members.some(isThread)) router.placed.beginToTell();
         };
@@ -80,7 +80,8 @@ export function serviceOrder(env: Environment, components: Components): readonly
       },
     },
     // Before the cluster control, which records the serving shards of a recovered cluster. Its stop waits until no
-    // shard is being opened or removed, so the shard workers then close a fixed set.
+    // shard is being opened or removed, so the shard workers then close a fixed set. A shard that opens that late is
+    // added to a stopped control, which starts no work for it.
     {
       name: "shard set",
       start: () => isRouter ? undefined : shards.start(workers),
@@ -103,7 +104,7 @@ export function serviceOrder(env: Environment, components: Components): readonly
     },
     // Fencing and the standby call the archives, so those two stop first. The last flush has preceded all stops.
     { name: "archives", start: () => archives.start(), stop: () => archives.stop() },
-    // The archives may start first, because writes and uploads wait for its check even before this start.
+    // It can follow the archives, because writes and uploads wait for the fencing check from its construction on.
     {
       name: "fencing",
       start: () => fencing.start(),
@@ -165,7 +166,7 @@ export function serviceOrder(env: Environment, components: Components): readonly
       start: () => startFileGuard(guard, parts, dataDirectory),
       stop: () => guard.stop(),
     },
-    // These two write through the database, and so need all of the above.
+    // Maintenance and links write through the database, and so need all of the above.
     { name: "maintenance", start: (onStop) => maintenance.start(onStop) },
     { name: "links", start: () => links.start(), stop: () => links.stop(), waitsForPeers: true },
     // Last, so that it reports no stopping service as a failed job.

@@ -2,7 +2,7 @@
  * Starts a node: opens its data, builds its services, and starts them in the order of `service_order.ts`.
  *
  * Whatever must be closed is registered in `opened` as soon as it exists. A shutdown and a failed start both dispose
- * of that stack, so they run {@linkcode startNode} from bottom to top, and continue after a step that throws.
+ * of that stack, so things close in the reverse order of their registration, even if one of them throws.
  *
  * @module
  */
@@ -50,7 +50,8 @@ export async function startNode(config: NodeConfig): Promise<StartedNode> {
   // 1. Open.
   opened.adopt(await lockDataFolder(env), (lock) => lock.release());
   checkGathered(env);
-  // Work that waited for peers ends once the channel has closed. It may still write files, so it needs the lock.
+  // Registered here, so that it runs after the channel has closed and before the lock is released. Services that wait
+  // for peers finish their stops only then, and may still write files.
   opened.defer(() => runner.drain());
   const trash = opened.adopt(openTrash(env), (trash) => trash.stop());
   // The channel outlasts the groups, which transfer their leaderships through it when they close.
