@@ -93,12 +93,7 @@ for (const replicaCount of [undefined, 2]) {
     const layout = `${replicaCount ? "placed" : "local"} shards${isRule ? " and a rule" : ""}`;
     Deno.test(`a bounded list leaves half of the retention to its client, with ${layout}`, async () => {
       const retentionMs = isRule ? 120_000 : 20_000;
-      const common = { retentionMs, isNarrow: false, isRoomy: true };
-      using cluster = await LeaseCluster.open({
-        replicaCount,
-        common,
-        options: { keepsLocalSnapshot: false },
-      });
+      using cluster = await LeaseCluster.open({ replicaCount, options: { retentionMs } });
       if (isRule) await cluster.ok("PUT admin/retention?prefix=a", { retention: "20s" });
       const writeFor = async (seconds: number): Promise<void> => {
         for (let count = 0; count < 5 * seconds; count++) {
