@@ -2,7 +2,7 @@
  * Decides which of a node's root tokens are valid, by the retirements in the meta group.
  *
  * A node that starts may have missed a retirement. Until it has caught up with a leader, the tokens with which it
- * started are *unconfirmed*, and can only read its status. A token that is added to the file later is valid at once,
+ * started are *unconfirmed*, and can only read its status. A new token that is added to the file later is valid at once,
  * so that an operator has full access without a quorum.
  *
  * @module
@@ -48,8 +48,7 @@ export class RootTokens {
   get current(): readonly AccessToken[] {
     return this.#tokens.map((one): AccessToken => {
       if (this.#retirementOf(one) !== undefined) return { ...one, standing: "retired" };
-      const isValid = this.#isConfirmed || !this.#initialSecrets.has(one.token);
-      return isValid ? one : { ...one, standing: "unconfirmed" };
+      return this.#isConfirmed || this.#isNew(one) ? one : { ...one, standing: "unconfirmed" };
     });
   }
 
@@ -88,6 +87,14 @@ export class RootTokens {
   /** A call in progress ends when the node closes. */
   stop(): void {
     this.#task?.stop();
+  }
+
+  /** Tells whether a token was added since the start, and no member is known to have it. */
+  #isNew({ token }: AccessToken): boolean {
+    if (this.#initialSecrets.has(token)) return false;
+    const { trackedTokens = [], fingerprintKey } = this.#follower?.cluster.reports ?? {};
+    const fingerprint = this.#fingerprints.of(token, fingerprintKey);
+    return !trackedTokens.some((one) => one.fingerprint === fingerprint);
   }
 
   #retirementOf({ token }: AccessToken): string | undefined {

@@ -8,6 +8,20 @@ import type { PlantedBug } from "./mutant_runner.ts";
 /** Every one of them. */
 export const accessBugs: readonly PlantedBug[] = [
   {
+    name: "a node accepts its root tokens before it knows the retirements",
+    file: "server/access/root_tokens.ts",
+    find: "  #isConfirmed = false;",
+    replace: "  #isConfirmed = true;",
+    tests: ["tests/sim/cluster/tokens/simulate_root_tokens_test.ts"],
+  },
+  {
+    name: "one node's file retires a root token",
+    file: "sharding/cluster/state/retired_tokens.ts",
+    find: "    isMajority(state, removedBy) ||",
+    replace: "    removedBy.length > 0 ||",
+    tests: ["tests/sim/cluster/tokens/simulate_root_tokens_test.ts"],
+  },
+  {
     name: "a revoked token stays in the map of headers",
     file: "server/access/authenticator.ts",
     find: "    this.#clearCaches();\n    const callers",

@@ -8,7 +8,7 @@ import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
 import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import { Node } from "../../../server/node/lifecycle.ts";
-import type { MemberRole, NodeUsage } from "../../../server/node/mod.ts";
+import type { MemberRole, NodeUsage, OwnSettings } from "../../../server/node/mod.ts";
 import type { LinksConfig } from "../../../server/links/links.ts";
 import type { BootstrapChecks } from "../../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import { readIdentity } from "../../../sharding/cluster/directory/identity.ts";
@@ -27,6 +27,7 @@ import { type CommonOptions, drawNodeOptions } from "../configuration/configurat
 import { MemberClock } from "./member_clock.ts";
 import { type HttpDoor, openDoor } from "./http_door.ts";
 import type { SimNetwork, SimTransport } from "./sim_network.ts";
+import { RootTokens } from "../../../server/access/root_tokens.ts";
 import { TokenNaming, type TokenNamingConfig } from "../../../server/access/token_naming.ts";
 import type { AccessToken } from "../../../server/config/credentials.ts";
 import { shardProgress } from "../../support/server/node_inspection.ts";
@@ -61,6 +62,8 @@ export interface MemberWorld {
   readonly archives?: readonly ArchiveTarget[];
   /** Returns the tokens in the file of a member that starts. Left out, the API is open. */
   tokensOf?(name: string): readonly AccessToken[];
+  /** Returns the own settings of a member that starts. With it, the member reports them and its root tokens. */
+  settingsOf?(name: string): OwnSettings;
   /** Returns the cluster secrets of a member that starts. They only name tokens: this network has no handshake. */
   secretsOf?(name: string): Pick<TokenNamingConfig, "secret" | "previousSecret">;
   /** Returns the CPU and request counters of a member. Left out, load moves no leader. */
@@ -108,6 +111,8 @@ interface Process {
   node: Node | undefined;
   door: HttpDoor | undefined;
   opening: Promise<void>;
+  /** Reads the token file again. */
+  reloadTokens?(): void;
 }
 
 /** The peer port of a member that has not moved. */
@@ -275,6 +280,11 @@ export class SimMember {
       : crashed(image, { damage, random: this.#random });
   }
 
+  /** Has a member with `settingsOf` read its token file again, if it is open. */
+  reloadTokens(): void {
+    this.#process?.reloadTokens?.();
+  }
+
   /** Stops it as an operator does. */
   async stop(): Promise<void> {
     const process = this.#process;
@@ -340,6 +350,9 @@ export class SimMember {
       this.world.onFatal(this, error, true);
     };
     const { usageOf } = this.world;
+    const own = this.world.settingsOf?.(name);
+    const fileTokens = (): readonly AccessToken[] => this.world.tokensOf?.(name) ?? [];
+    const rootTokens = own && new RootTokens(fileTokens());
     process.node = await Node.open({
       disk,
       clock,
@@ -352,6 +365,8 @@ export class SimMember {
       layout: { shardCount: this.world.shardCount },
       replicaCount: this.world.replicaCount,
       archives: this.world.archive ? [this.world.archive.target()] : this.world.archives ?? [],
+      hasRootToken: rootTokens && fileTokens().length > 0,
+      ownSettings: rootTokens && ((key) => ({ ...own, accessTokenFile: rootTokens.entries(key) })),
       usage: usageOf && (() => usageOf(this)),
       links: this.world.links?.(this, clock),
       cluster: {
@@ -373,13 +388,21 @@ export class SimMember {
     const { node } = process;
     const readPolicy = readPolicies[this.#random.below(readPolicies.length)];
     const { over: closing } = this.world;
-    const given = this.world.tokensOf?.(name) ?? [];
+    const given = fileTokens();
     const secrets = this.world.secretsOf?.(name);
     let renew = (_: readonly AccessToken[]): void => {};
-    const named = (): readonly AccessToken[] => naming?.name(given) ?? given;
+    const named = (): readonly AccessToken[] => naming?.name(given) ?? rootTokens?.current ?? given;
     const onChange = (): void => renew(named());
     const naming = secrets &&
       new TokenNaming({ ...secrets, node, clock, logger, disk, dataDirectory, onChange });
+    if (rootTokens !== undefined) {
+      rootTokens.follow({ cluster: node.cluster, clock, logger, onChange });
+      process.reloadTokens = () => {
+        rootTokens.replace(fileTokens());
+        onChange();
+      };
+      rootTokens.replace(given);
+    }
     const followTokens = (replace: typeof renew): void => void (renew = replace);
     const { memoryLimitBytes } = this.world.common;
     const settings = {
