@@ -72,7 +72,7 @@ Deno.test("narrowestCommand() knows each field that may name a place", () => {
   deepEqual(
     others.map(({ name }) => name).join(" "),
     "listen peerListen advertise peerAdvertise cluster join replaceCluster partitionKey httpWorkers " +
-      "etcdListen etcdAdvertise archive follow",
+      "reinstateToken allowWeaker etcdListen etcdAdvertise archive follow",
   );
 });
 
