@@ -36,7 +36,7 @@ EXPOSE 4512 4513
 # The check sends no secret, so it accepts a certificate that is not valid for 127.0.0.1. Override it for
 # another port, or if TLS is set up without ANKYLO_TLS_CERT.
 HEALTHCHECK --interval=5s --timeout=10s --start-period=60s --retries=3 \
-  CMD ["deno", "eval", "--unsafely-ignore-certificate-errors", "Deno.env.set('NO_PROXY', '127.0.0.1'); const scheme = Deno.env.get('ANKYLO_TLS_CERT') ? 'https' : 'http'; Deno.exit((await fetch(scheme + '://127.0.0.1:4512/readyz')).ok ? 0 : 1)"]
+  CMD ["deno", "eval", "--unsafely-ignore-certificate-errors", "Deno.env.set('NO_PROXY', '127.0.0.1'); const scheme = Deno.env.get('ANKYLO_TLS_CERT') ? 'https' : 'http'; Deno.exit((await fetch(scheme + '://127.0.0.1:4512/readyz/replicas')).ok ? 0 : 1)"]
 
 # `ankylo` execs the node, so that SIGTERM and SIGHUP reach it.
 ENTRYPOINT ["ankylo"]

@@ -414,6 +414,14 @@ groups:
           summary: "A standby is paused"
           runbook: docs/runbooks/background_jobs.md#a-standby-is-stalled-or-late
 
+      - alert: AnkyloLinkFirstCopy
+        expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="link_first_copy"}) == 1
+        for: 60m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A cluster that was empty when it was linked serves no data yet"
+          runbook: docs/runbooks/links.md#a-new-site-is-not-ready
+
       - alert: AnkyloTokenExpired
         expr: max by (cluster, job, namespace, app_kubernetes_io_name) (ankylo_problem{code="token_expired"}) == 1
         for: 1m

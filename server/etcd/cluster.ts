@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { firstCopyError } from "../pipeline/first_copy_guard.ts";
 import { vacuumMachine } from "../http/machine.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
 import { traits } from "../middleware/route_traits.ts";
@@ -164,7 +165,8 @@ export async function probe(
     if (outcomeOf(role, "etcdHealth") === "confirm") {
       role = await database.confirmRole({ deadlineMs });
     }
-    return { revision, failure: roleRefusal(role, "etcdHealth")?.message };
+    const incomplete = database.site?.firstCopyFrom && firstCopyError();
+    return { revision, failure: (roleRefusal(role, "etcdHealth") ?? incomplete)?.message };
   } catch (error) {
     const { problem, isOurs } = problemOf(error);
     if (isOurs) throw error;

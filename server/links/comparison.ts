@@ -1,8 +1,10 @@
 /**
- * The check of a link: compares the names of the writes on both sides, range by range, while both go on.
+ * The check of a link: compares the IDs of the writes and the visible values on both sides, range by range, while both
+ * accept writes.
  *
  * The sums of buckets find the ranges that differ. A key there is **on its way** if one side has a write of it that
- * the other does not know, or has yet to tell of it. Only the other keys are named. Nothing is committed.
+ * the other does not know, or has yet to tell of it. Only the other keys are named, so the result covers the writes
+ * from before the check only if a two-way barrier has passed. Nothing is committed.
  *
  * @module
  */
@@ -21,7 +23,12 @@ import { bucketKeyCount, summedCountMax } from "./taker.ts";
 export interface Comparing {
   readonly states: States;
   readonly reads: LinkReads;
+  /** False if either site may have a node of release 0.6.0, which compares only IDs. */
+  readonly withValues: boolean;
 }
+
+/** A key on one side. */
+type Compared = PageKey & { readonly digest?: number };
 
 /** The sums of the next keys from `start`, with the sight in which they were made. */
 type Summed = Awaited<ReturnType<typeof sightOf>> & { start: string; buckets: Bucket[] };
@@ -32,8 +39,13 @@ export async function runCheck(
   comparing: Comparing,
   call: (ask: Ask) => Promise<Body>,
 ): Promise<LinkCheck> {
-  const { states, reads } = comparing;
-  const found = { keyCount: 0, differingCount: 0, differing: [] as string[] };
+  const { states, reads, withValues } = comparing;
+  const found = {
+    keyCount: 0,
+    differingCount: 0,
+    differing: [] as string[],
+    valuesCompared: withValues,
+  };
   const cut = { cut: bucketKeyCount, keyCountMax: summedCountMax };
   const summed = async (start: string): Promise<Summed> => {
     const sight = await sightOf(link, start, comparing);
@@ -52,18 +64,20 @@ export async function runCheck(
     const { sizeBytesMax } = pageBounds;
     // This side makes its next sums while the other makes these.
     const [{ page, keys = [] }, next]: [Body, Summed | undefined] = await Promise.all([
-      call({ position, piece, knowledge, buckets, sizeBytesMax }),
+      call({ position, piece, knowledge, buckets, sizeBytesMax, withValues }),
       summedEnd === undefined ? undefined : summed(summedEnd),
     ]);
     ahead = next;
-    const { differing = [], ...other } = checking(() => {
+    const { differing = [], digests, ...other } = checking(() => {
       need(page !== undefined && (page.end === undefined || page.end > piece.start), "no page");
       return page;
     });
     const ranges = within(rangesOf(link.prefixes), differing);
     const own = await sideOf({ ...question, ranges }, other, { ...comparing, link });
     const end: string | undefined = own.next ?? other.end;
-    const sides = [own.keys, keys].map((side) => new Map(side.map((one) => [one.key, one])));
+    if (digests?.length !== keys.length) found.valuesCompared = false;
+    const received: Compared[] = keys.map((one, index) => ({ ...one, digest: digests?.[index] }));
+    const sides = [own.keys, received].map((side) => new Map(side.map((one) => [one.key, one])));
     for (const key of [...new Set(sides.flatMap((side) => [...side.keys()]))].sort()) {
       if (end !== undefined && key >= end) break;
       const [mine, theirs] = sides.map((side) => side.get(key));
@@ -93,20 +107,21 @@ export async function answerCheck(link: Definition, ask: Ask, comparing: Compari
   const end = next ?? compared.end;
   const differing = within(compared.ranges, [{ end }]).map(({ start, end }) => ({ start, end }));
   const page = { from: { position: 0 }, version: question.at, hasMore: true };
-  return { page: { ...page, end, differing, knowledge, position }, keys };
+  const digests = comparing.withValues ? keys.map(({ digest = 0 }) => digest) : undefined;
+  return { page: { ...page, end, differing, knowledge, position, digests }, keys };
 }
 
 /** Returns the keys from `start`, the knowledge, and the position in the peer's log, all as of now. */
 async function sightOf(
   link: Definition,
   start: string,
-  { states, reads }: Comparing,
+  { states, reads, withValues }: Comparing,
 ): Promise<{ question: KeysAt & { ranges: Knowledge }; knowledge: Knowledge; position: number }> {
   const at = await reads.present(states.soon);
   const taken = await states.read("taken", at);
   const ranges = within(rangesOf(link.prefixes), [{ start }]);
   return {
-    question: { ranges, at, links: states.settings, withoutDead: true },
+    question: { ranges, at, links: states.settings, withoutDead: true, withValues },
     knowledge: states.knowledgeOf(link, at, taken),
     position: states.placeOf(link, taken).position,
   };
@@ -117,26 +132,30 @@ async function sideOf(
   question: KeysAt & { readonly ranges: Knowledge },
   other: { readonly knowledge: Knowledge; readonly position?: number },
   { states, reads, link }: Comparing & { readonly link: Definition },
-): Promise<{ keys: PageKey[]; next: string | undefined }> {
+): Promise<{ keys: Compared[]; next: string | undefined }> {
   if (question.ranges.length === 0) return { keys: [], next: undefined };
   const all = await reads.records({ ...question, ...pageBounds, withoutDead: false }, states.soon);
   const ranges = within(question.ranges, [{ end: all.next }]);
   const unbounded = { keyCountMax: Infinity, sizeBytesMax: Infinity };
-  const living = await reads.records({ ...question, ...unbounded, ranges }, states.soon);
+  const living = await reads.records(
+    { ...question, ...unbounded, ranges, withValues: false },
+    states.soon,
+  );
   const alive = new Set(living.keys.map(({ key }) => key));
   // Over a link that only takes, no own write is on its way.
   const staying = link.direction === "in" ? question.links.pasts.map((one) => one.identity) : [];
-  const keys = all.keys.map(({ key, known, toldAt }) => {
+  const keys = all.keys.map(({ key, known, toldAt, digest }) => {
     const seen = seenOf(other.knowledge, key);
     const isTold = !known.some(({ identity }) => staying.includes(identity)) &&
       (toldAt > (other.position ?? 0) || known.some((name) => !covers(seen, name)));
-    return { key, known, fresh: [], isTold, isDead: !alive.has(key) };
+    return { key, known, fresh: [], isTold, isDead: !alive.has(key), digest };
   });
   return { keys, next: all.next };
 }
 
-function isAlike(mine: PageKey | undefined, theirs: PageKey | undefined): boolean {
+function isAlike(mine: Compared | undefined, theirs: Compared | undefined): boolean {
+  const hasSameValue = !mine?.digest || !theirs?.digest || mine.digest === theirs.digest;
   const namesOf = (side?: PageKey) => side?.known.map(nameText).sort().join();
-  return mine?.isTold || theirs?.isTold || namesOf(mine) === namesOf(theirs) ||
+  return mine?.isTold || theirs?.isTold || (namesOf(mine) === namesOf(theirs) && hasSameValue) ||
     (mine?.isDead !== false && theirs?.isDead !== false);
 }

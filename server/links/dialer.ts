@@ -95,7 +95,9 @@ export class Dialer {
 
   /** Compares both sides. @throws {LinkError} @throws {ShardError} */
   check(isWanted: () => boolean): Promise<LinkCheck> {
-    return runCheck(this.#peer.link, this.#config, (ask) => {
+    const { link, heard } = this.#peer;
+    const withValues = this.#config.mark.version >= 20 && heard?.head.comparesValues === true;
+    return runCheck(link, { ...this.#config, withValues }, (ask) => {
       if (isWanted()) return this.#call({ wish: "compare", ask });
       throw new ShardError("deadline_exceeded", "Cannot finish the check: it timed out");
     });

@@ -11,9 +11,13 @@ export interface LinkAdmin {
   list(options: Deadline & { readonly mayBeLate?: boolean }): Promise<LinksView>;
   /** Makes a link, or changes address, token, certificate or rate of one that is there. @throws {LinkError} */
   put(name: string, wish: LinkWish, options: Deadline): Promise<LinkView>;
-  /** @throws {LinkError} */
+  /** `remove` disregards the backlog. @throws {LinkError} */
   order(name: string, order: "pause" | "resume" | "remove", options: Deadline): Promise<void>;
-  /** Compares both sides while they run. @throws {LinkError} */
+  /** Waits until the peer has every earlier write. Resolves before the deadline in any case. @throws {LinkError} */
+  barrier(name: string, request: BarrierRequest, options: Deadline): Promise<BarrierOutcome>;
+  /** Returns the peers whose first copy this site awaits, for a node that has no data to tell it. */
+  firstCopyFrom(options: Deadline): Promise<readonly string[] | undefined>;
+  /** Compares both sides while they run. It skips keys in transit, so a barrier must come first. @throws {LinkError} */
   check(name: string, options: Deadline): Promise<LinkCheck>;
   /** Answers a message of another cluster. @throws {LinkError} `invalid` if it does not decode. */
   answer(message: Uint8Array, options: { readonly signal: AbortSignal }): Promise<Uint8Array>;
@@ -53,6 +57,26 @@ export interface LinkWish extends Partial<LinkPeer> {
   readonly rateBytes?: number;
 }
 
+/** What a barrier waits for. */
+export interface BarrierRequest {
+  /** Continues an earlier barrier, from its outcome. By default, all writes that were acknowledged before the call. */
+  readonly upTo?: number;
+  /** Also waits until this site has the peer's writes. It skips a direction that the link does not have. */
+  readonly isTwoWay?: boolean;
+  /** Gives up early on a link that is paused, down or refused. */
+  readonly needsRunningLink?: boolean;
+}
+
+/** The end of a barrier. */
+export interface BarrierOutcome {
+  /** The version of this site that it has waited for. */
+  readonly upTo: number;
+  /** The directions that are not known to be drained. Empty if it has passed. */
+  readonly lagging: readonly ("in" | "out")[];
+  /** The link, unless the barrier has passed. */
+  readonly link?: LinkView;
+}
+
 /** All links of this cluster. */
 export interface LinksView {
   /** Undefined until it has had a link. */
@@ -85,6 +109,10 @@ export interface LinkView {
   /** Estimates. While a copy goes out or is due, all that it has yet to compare. */
   readonly waitingKeyCount: number;
   readonly waitingBytes: number;
+  /** This site has all that the peer had at this version of the peer. Absent while it receives nothing, or a copy. */
+  readonly receivedUpTo?: number;
+  /** Set while this site serves no data, because its first copy from the peer is incomplete. */
+  readonly isFirstCopy?: boolean;
   /** One for each direction that copies. `part` is an estimate from 0 to 1. */
   readonly copies: readonly { readonly direction: "in" | "out"; readonly part: number }[];
   /** The peer's clock less ours; undefined until they have spoken. */
@@ -110,6 +138,8 @@ export interface LinkCheck {
   readonly differingCount: number;
   /** The first of those that differ. Keys whose writes are on their way do not. */
   readonly differing: readonly string[];
+  /** False if only the IDs of writes were compared, because a site runs release 0.6.0. */
+  readonly valuesCompared: boolean;
 }
 
 /**

@@ -17,6 +17,8 @@ import {
 } from "../../sharding/shard/rpc/group_calls.ts";
 import { untilStopped } from "../../sharding/shard/model/pause.ts";
 import {
+  type BarrierOutcome,
+  type BarrierRequest,
   type LinkAdmin,
   type LinkCaller,
   type LinkCheck,
@@ -49,6 +51,8 @@ export interface NodeLinksConfig extends Omit<WorkConfig, "signal" | "track"> {
   first(): GroupView | undefined;
   /** Tells whether this node knows of a link, now or earlier. */
   hasLinks(): boolean;
+  /** Returns the peers whose first copy the site awaits, as this node's replica of the first shard has them. */
+  firstCopyFrom(): readonly string[] | undefined;
   /** False if its data, or the reports of placed shards, tell of none. */
   mayHaveLinks(): boolean;
   /** On the leader of the first shard: resolves once it has applied all that was acknowledged. */
@@ -58,7 +62,12 @@ export interface NodeLinksConfig extends Omit<WorkConfig, "signal" | "track"> {
 }
 
 type Order =
-  | { readonly kind: "list" }
+  // A barrier travels as a list, because a leader of release 0.6.0 would take an unknown kind for a resumption.
+  | {
+    readonly kind: "list";
+    readonly barrier?: { readonly name: string; readonly request: BarrierRequest };
+  }
+  | { readonly kind: "first_copy" }
   | { readonly kind: "put"; readonly name: string; readonly wish: LinkWish }
   | { readonly kind: "pause" | "resume" | "remove" | "check"; readonly name: string };
 
@@ -186,6 +195,18 @@ export class Links implements LinkAdmin {
     await this.#order({ kind, name }, options);
   }
 
+  async barrier(name: string, request: BarrierRequest, options: Deadline): Promise<BarrierOutcome> {
+    const outcome = await this.#order({ kind: "list", barrier: { name, request } }, options);
+    if ("lagging" in Object(outcome)) return outcome as BarrierOutcome;
+    const message = "Cannot determine the backlog: the first shard's leader runs release 0.6.0";
+    throw new ShardError("upgrading", message);
+  }
+
+  async firstCopyFrom(options: Deadline): Promise<readonly string[] | undefined> {
+    if (this.#config.mark.version < 20) return undefined;
+    return await this.#order({ kind: "first_copy" }, options) as readonly string[] | undefined;
+  }
+
   async check(name: string, options: Deadline): Promise<LinkCheck> {
     return await this.#order({ kind: "check", name }, options) as LinkCheck;
   }
@@ -211,7 +232,7 @@ export class Links implements LinkAdmin {
 
   async #order(question: Order, { deadlineMs }: Deadline): Promise<unknown> {
     const { kind } = question;
-    const isRead = kind === "list" || kind === "check";
+    const isRead = ["list", "first_copy", "check"].includes(kind);
     const effect = isRead ? "read" : kind === "remove" ? "once" : "idempotent";
     const call = { kind: orderKind, group: this.#group, question };
     const { value, error } = await this.#config.calls.atLeader(call, { effect, deadlineMs });
@@ -221,15 +242,24 @@ export class Links implements LinkAdmin {
 
   async #obey(order: Order, options: Deadline): Promise<Outcome> {
     const { hasLinks, catchUp, refusal } = this.#config;
+    if (order.kind === "first_copy") {
+      await catchUp(options);
+      return { value: this.#config.firstCopyFrom() };
+    }
     if (order.kind === "list" && refusal() === undefined && !hasLinks()) {
       await catchUp(options);
     }
-    if (order.kind === "list" && (refusal() !== undefined || !hasLinks())) {
+    if (order.kind === "list" && !order.barrier && (refusal() !== undefined || !hasLinks())) {
       return { value: noLinks };
     }
     try {
       const value = await this.#run((orders): Promise<unknown> => {
-        if (order.kind === "list") return orders.list(options);
+        if (order.kind === "list") {
+          const { barrier } = order;
+          return barrier
+            ? orders.barrier(barrier.name, barrier.request, options)
+            : orders.list(options);
+        }
         if (order.kind === "put") return orders.put(order.name, order.wish, options);
         if (order.kind === "check") return orders.check(order.name, options);
         return orders.order(order.name, order.kind, options);

@@ -79,6 +79,37 @@ export interface Head {
   readonly acceptTags?: readonly number[];
   /** Set while the sender waits for the outcome of a check, which only the calling side can run. */
   readonly checkId?: number;
+  /** Absent up to release 0.6.0, like the next three. */
+  readonly barriers?: BarrierHead;
+  /** The sender's own state first (`first_copy.ts`). */
+  readonly copyStates?: readonly CopyState[];
+  /** In a hello and its response: set if the sender has no keys and awaits none, so that nobody need await its copy. */
+  readonly isEmpty?: boolean;
+  /** Set if the sender can compare values in a check. */
+  readonly comparesValues?: boolean;
+}
+
+/** The part of a head that belongs to `barriers.ts`. It is empty while no barrier waits at either end. */
+export interface BarrierHead {
+  /** The ID of the sender's newest barrier. */
+  readonly id?: number;
+  /** Of the receiver's barriers: the last that the sender has seen, and the last for which it has sent everything. */
+  readonly seen?: number;
+  readonly drained?: number;
+  /** The sender's version vectors. */
+  readonly knowledge?: Knowledge;
+}
+
+/** What a site says about its first copy (`first_copy.ts`). */
+export interface CopyState {
+  readonly name: string;
+  readonly identity: number;
+  /** Of two states of a site, the one with the higher stamp counts. */
+  readonly stamp: number;
+  /** A version of the site that includes its first copy; 1 if it needed none. */
+  readonly copiedAt: number;
+  /** Empty unless its first copy is incomplete. */
+  readonly awaited: readonly { readonly name: string; readonly prefixes: readonly string[] }[];
 }
 
 /** The progress of a taker. */
@@ -100,6 +131,8 @@ export interface Ask extends Place {
   readonly acceptsDerived?: boolean;
   /** In a copy or a check: the sums of its own next keys. */
   readonly buckets?: readonly Bucket[];
+  /** In a check: set if those sums include the values. */
+  readonly withValues?: boolean;
 }
 
 /** The answer of a giver: the keys of the message, from the place of the ask up to before `end`, as of `version`. */
@@ -118,6 +151,8 @@ export interface Page {
   readonly permille?: number;
   /** In a check: the giver's position in the taker's log. */
   readonly position?: number;
+  /** In a check of values: the digest of each key of the page, or 0 if it has none. */
+  readonly digests?: readonly number[];
 }
 
 /** A key of a page. */
@@ -198,6 +233,14 @@ const bucketsShape: is.Shape<readonly Bucket[]> = (value) => {
   return all;
 };
 
+const copyStateShape = is.object<CopyState>({
+  name: is.name,
+  identity: is.identity,
+  stamp: is.count,
+  copiedAt: is.count,
+  awaited: is.list(is.object({ name: is.name, prefixes: is.prefixes }), 64),
+});
+
 const messageShape = is.object<Omit<Message, "keys">>({
   head: is.maybe(is.object<Head>({
     version: is.maybe(is.count),
@@ -216,6 +259,15 @@ const messageShape = is.object<Omit<Message, "keys">>({
     exact: is.maybe(is.list(is.identity, 1_024)),
     acceptTags: is.maybe(is.list(is.identity, 1_024)),
     checkId: is.maybe(is.count),
+    barriers: is.maybe(is.object<BarrierHead>({
+      id: is.maybe(is.count),
+      seen: is.maybe(is.count),
+      drained: is.maybe(is.count),
+      knowledge: is.maybe(is.knowledge),
+    })),
+    copyStates: is.maybe(is.list(copyStateShape, 1_024)),
+    isEmpty: is.maybe(is.flag),
+    comparesValues: is.maybe(is.flag),
   })),
   wish: is.maybe(is.oneOf("ask", "bring", "compare", "bye")),
   hello: is.maybe(
@@ -228,6 +280,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     sizeBytesMax: is.whole(1_024, is.versionEnd),
     acceptsDerived: is.maybe(is.flag),
     buckets: is.maybe(bucketsShape),
+    withValues: is.maybe(is.flag),
   })),
   page: is.maybe(is.object<Page>({
     from: is.object<Place>(placeFields),
@@ -240,6 +293,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     basis: is.maybe(is.knowledge),
     permille: is.maybe(is.whole(0, 1_000)),
     position: is.maybe(is.count),
+    digests: is.maybe(is.list(is.count, pageKeyCountMax)),
   })),
   mets: is.maybe(metsShape),
   policies: is.maybe(checkedPolicies),
@@ -248,6 +302,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     keyCount: is.count,
     differingCount: is.count,
     differing: is.list(is.key, namedCountMax),
+    valuesCompared: (value) => is.maybe(is.flag)(value) ?? false,
   })),
   heldMs: is.maybe(is.count),
   refusal: is.maybe(is.object({

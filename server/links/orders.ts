@@ -16,6 +16,8 @@ import { oppositeOf, probeMs } from "./dialer.ts";
 import { messageVersion } from "./capabilities.ts";
 import { checkJoining, refusal, type Row } from "./directory.ts";
 import {
+  type BarrierOutcome,
+  type BarrierRequest,
   type LinkAdmin,
   type LinkCheck,
   LinkError,
@@ -47,8 +49,11 @@ const finalReasons: readonly unknown[] = [
   ...["indexed_unique", "partitioned", "leased"],
 ];
 
+/** The most time that a barrier leaves for its response. */
+const responseMsMax = 1_000;
+
 /** See the module. */
-export class Orders implements LinkAdmin {
+export class Orders implements Omit<LinkAdmin, "firstCopyFrom"> {
   readonly #work: Work;
   /** The identity of the cluster, if it has none yet. */
   readonly #root: number;
@@ -172,6 +177,22 @@ export class Orders implements LinkAdmin {
     await this.#work.settle();
   }
 
+  async barrier(name: string, request: BarrierRequest, options: Deadline): Promise<BarrierOutcome> {
+    const { states, config: { clock } } = this.#work;
+    await states.ready(options);
+    const { peer } = this.#work.of(name);
+    if (peer.link.direction === "in" && !request.isTwoWay) {
+      const message = `Cannot wait for ${name}: the link only receives from it. ` +
+        `Wait on ${name} instead`;
+      throw new LinkError("refused", message, "receives_only");
+    }
+    const { deadlineMs } = options;
+    const endMs = deadlineMs - Math.min(responseMsMax, (deadlineMs - clock.monotonicMs()) / 3);
+    const probe = (): Promise<void> => this.#work.probe(name);
+    const outcome = await peer.barriers.wait(request, { deadlineMs, endMs, probe });
+    return outcome.lagging.length === 0 ? outcome : { ...outcome, link: await peer.view(options) };
+  }
+
   async check(name: string, options: Deadline): Promise<LinkCheck> {
     const found = await this.#compare(name, options);
     await this.#work.noteDifferences(name, found.differingCount);
@@ -217,10 +238,12 @@ export class Orders implements LinkAdmin {
     try {
       const { head, ...message } = decodeMessage(bytes);
       checking(() => is.need(head?.from.name === sender, "no sender"));
+      const isEmpty = message.hello && await this.#isEmpty();
       const body = await this.#answer({ ...message, head: head as Head }, options.signal);
       const { peer } = this.#work.of(sender);
       peer.counts.takenBytes += bytes.length;
-      return peer.encode({ ...body, heldMs: Math.round(clock.monotonicMs() - startMs) });
+      const heldMs = Math.round(clock.monotonicMs() - startMs);
+      return peer.encode({ ...body, heldMs }, { isEmpty });
     } catch (error) {
       if (!(error instanceof LinkError)) throw error;
       if (error.code === "invalid") {
@@ -271,6 +294,7 @@ export class Orders implements LinkAdmin {
     const head = {
       ...{ version: messageVersion, from, to: peer, terms, rows, clockMicros: reads.versionNow },
       ...{ former: [], known: new Map(), position: 0, isSetBack: false, digest: 0 },
+      isEmpty: await this.#isEmpty(),
     };
     const hello = { prefixes, direction: oppositeOf(direction), url: address?.url ?? "" };
     this.#asking.add(wished);
@@ -282,7 +306,7 @@ export class Orders implements LinkAdmin {
         // Its operator may have added it at the same time.
         if (states.find(peer.name) !== undefined) return;
         this.#check(link, { as, theirs: [], own: wished });
-        await this.#make({ ...link, peer: agreed }, as);
+        await this.#make({ ...link, peer: agreed }, { as, isPeerEmpty: answer?.head?.isEmpty });
       }).catch(async (error) => {
         const bye = encodeMessage({ head: { ...head, to: agreed }, wish: "bye" });
         if (error instanceof LinkError) await this.#tell(link, bye);
@@ -294,7 +318,7 @@ export class Orders implements LinkAdmin {
   }
 
   /** In a change: makes this end of a link that a peer asks for. */
-  async #accept({ from, to, terms, rows = [] }: Head, hello: NonNullable<Body["hello"]>) {
+  async #accept({ from, to, terms, rows = [], isEmpty }: Head, hello: NonNullable<Body["hello"]>) {
     const { states } = this.#work;
     const as = states.links?.name ?? [...this.#asking].at(0)?.as ?? to.name;
     const old = states.find(from.name);
@@ -316,7 +340,7 @@ export class Orders implements LinkAdmin {
     // The peer has removed its end and added it again, or both have added theirs.
     const own = old ?? [...this.#asking].find(({ peer }) => peer.name === from.name);
     const kept = own && { id: own.id, address: own.address, former: own.former };
-    await this.#make({ ...link, ...kept }, as, url.split(",")[0]);
+    await this.#make({ ...link, ...kept }, { as, url: url.split(",")[0], isPeerEmpty: isEmpty });
   }
 
   /** Refuses a link that does not go with the others. @throws {LinkError} */
@@ -348,14 +372,21 @@ export class Orders implements LinkAdmin {
     checkJoining({ name, prefixes, direction }, { mine: [row, ...mine.slice(1)], theirs });
   }
 
-  /** In a change: commits a link. @param url The address at which the peer calls this cluster. */
-  async #make(link: Definition, name: string, url?: string): Promise<void> {
+  /** In a change: commits a link. @param options.url The address at which the peer calls this cluster. */
+  async #make(
+    link: Definition,
+    { as: name, url, isPeerEmpty }: { as: string; url?: string; isPeerEmpty?: boolean },
+  ): Promise<void> {
     const { states, config } = this.#work;
-    const scope = this.#work.scopeOf(states.with(link).links);
+    const before = states.links?.firstCopyFrom;
+    const awaitsCopy = link.direction !== "out" && !isPeerEmpty && config.mark.version >= 20 &&
+      (before !== undefined || await this.#isEmpty());
+    const firstCopyFrom = awaitsCopy ? [...new Set([...before ?? [], link.peer.name])] : before;
+    const scope = { ...this.#work.scopeOf(states.with(link).links), firstCopyFrom };
     if (states.links === undefined) {
       const pasts = [{ identity: this.#root, after: 0 }];
       await states.declare({ name, pasts, correctionMicros: 0, ...scope });
-    } else if (is.jsonOf(scope.prefixes) !== is.jsonOf(states.links.prefixes)) {
+    } else if (awaitsCopy || is.jsonOf(scope.prefixes) !== is.jsonOf(states.links.prefixes)) {
       await states.declare(scope);
     }
     await this.#work.setbacks.noteRecoveries();
@@ -365,6 +396,13 @@ export class Orders implements LinkAdmin {
     await states.commit({ book: { ...book, url: url ?? book.url } });
     this.#work.setbacks.spare(link.peer.name);
     config.tell(eventOf("link", `the link to ${link.peer.name} was added`));
+  }
+
+  /** Tells whether this site has no key, and awaits no first copy. */
+  async #isEmpty(): Promise<boolean> {
+    const { states, config: { database } } = this.#work;
+    const { entries, hasMore } = await database.scan({}, { ...states.soon, limit: 1 });
+    return entries.length === 0 && !hasMore && !states.links?.firstCopyFrom;
   }
 
   #newLink(given: Scope & { readonly peer: End; readonly terms: Terms }): Definition {

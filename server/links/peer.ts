@@ -9,6 +9,7 @@
 import { crc32 } from "node:zlib";
 import type { Clock } from "../../storage/env/mod.ts";
 import { type ElectionSetting, electionWaitMs } from "../../consensus/definitions.ts";
+import { Barriers, type BarriersConfig } from "./barriers.ts";
 import {
   type Capability,
   exactIdentities,
@@ -20,6 +21,7 @@ import {
 } from "./capabilities.ts";
 import { answerCheck } from "./comparison.ts";
 import { joinedRows, rangesOf, refusal } from "./directory.ts";
+import { copyStatesOf } from "./first_copy.ts";
 import { Giver, type GiverConfig, idleMs, type Wait } from "./giver.ts";
 import { within } from "./knowledge.ts";
 import { type LinkCheck, LinkError, type LinkView } from "./link_admin.ts";
@@ -40,7 +42,8 @@ import { type Definition, pairOf, type Status } from "./states.ts";
 import { Taker, type TakerConfig, withMets } from "./taker.ts";
 
 /** Dependencies of a {@linkcode Peer}. */
-export interface PeerConfig extends GiverConfig, TakerConfig, TagsConfig, ElectionSetting {
+export interface PeerConfig
+  extends BarriersConfig, GiverConfig, TakerConfig, TagsConfig, ElectionSetting {
   readonly clock: Clock;
   readonly setbacks: Setbacks;
   readonly tokens: LinkTokens;
@@ -65,6 +68,7 @@ const tellMs = 60_000;
 /** See the module. */
 export class Peer {
   readonly name: string;
+  readonly barriers: Barriers;
   readonly counts = { sentKeys: 0, sentBytes: 0, takenKeys: 0, takenBytes: 0, badMessages: 0 };
   /** The peer's clock less ours, and the time at which this side has measured it. */
   clock: { readonly aheadMicros: number; readonly measuredAtMs: number } | undefined;
@@ -81,12 +85,15 @@ export class Peer {
   #sides: { readonly pair: string; readonly giver: Giver; readonly taker: Taker } | undefined;
   /** The capability for which the next page waits. */
   #awaited: Capability | undefined;
+  /** The `#news` of the last head that was sent. */
+  #announced: string | undefined;
   #metsAtMs = -Infinity;
   #toldAtMs = -Infinity;
 
   constructor(name: string, config: PeerConfig) {
     this.name = name;
     this.#config = config;
+    this.barriers = new Barriers(this, config);
     this.#beganMs = config.clock.monotonicMs();
   }
 
@@ -98,8 +105,8 @@ export class Peer {
   }
 
   /** Returns the bytes of a message to the peer. */
-  encode(body: Body): Uint8Array {
-    const { states, reads, setbacks, clock } = this.#config;
+  encode(body: Body, { isEmpty }: Pick<Head, "isEmpty"> = {}): Uint8Array {
+    const { states, reads, setbacks, clock, mark, headOf } = this.#config;
     const { link } = this;
     const { id, identity, peer, former, terms } = link;
     const known = new Map<number, number>();
@@ -123,7 +130,12 @@ export class Peer {
       rows: this.heard?.head.digest === digest && !body.hello ? undefined : rows,
       exact: exactIdentities(states),
       acceptTags: rootsAcceptingTags(states, this.#config),
+      barriers: this.barriers.encode(),
+      copyStates: copyStatesOf(states, headOf),
+      comparesValues: mark.version >= 20,
+      isEmpty,
     };
+    this.#announced = this.#news;
     const bytes = encodeMessage({ ...body, head });
     if (body.page?.position === undefined) this.counts.sentKeys += body.keys?.length ?? 0;
     this.counts.sentBytes += bytes.length;
@@ -153,6 +165,7 @@ export class Peer {
       });
     }
     await setbacks.test(this.link, head);
+    await this.barriers.hear(head);
     const before = jsonOf([this.status, this.heard?.head.checkId]);
     this.heard = { head, atMs: clock.monotonicMs() };
     this.failure = undefined;
@@ -175,7 +188,10 @@ export class Peer {
     }
     const isBehind = jsonOf(head.terms) !== jsonOf(this.link.terms);
     const wait = this.waiting(signal, isBehind ? 0 : holdMs);
-    if (wish === "compare") return ask ? await answerCheck(this.link, ask, this.#config) : {};
+    if (wish === "compare") {
+      const withValues = ask?.withValues === true && this.#config.mark.version >= 20;
+      return ask ? await answerCheck(this.link, ask, { ...this.#config, withValues }) : {};
+    }
     if (wish === "ask") {
       this.askedAtMs = this.#config.clock.monotonicMs();
       return await this.give(message, wait);
@@ -193,12 +209,13 @@ export class Peer {
     const endMs = clock.monotonicMs() + spanMs;
     const tidings = () => {
       const link = states.find(this.name);
-      return link && [pairOf(link), link.terms.turn, link.terms.by, this.#isHalted, this.wanted?.id]
+      return link && [pairOf(link), link.terms.turn, link.terms.by, this.#isHalted]
         .concat(setbacks.isSetBack).join();
     };
     const before = tidings();
     const isOpen = () =>
-      !signal.aborted && !states.isEnded && clock.monotonicMs() < endMs && tidings() === before;
+      !signal.aborted && !states.isEnded && clock.monotonicMs() < endMs && tidings() === before &&
+      this.#news === this.#announced;
     return async (delayMs) => {
       if (isOpen()) await states.nap(Math.min(delayMs, endMs - clock.monotonicMs()), signal);
       return isOpen();
@@ -254,6 +271,9 @@ export class Peer {
       throw error;
     });
     if (isTaken) this.counts.takenKeys += body.keys?.length ?? 0;
+    const { states, settle } = this.#config;
+    const mayEndFirstCopy = isTaken && page.end === undefined && states.settings.firstCopyFrom;
+    if (mayEndFirstCopy) await settle();
     return isTaken;
   }
 
@@ -363,7 +383,7 @@ export class Peer {
 
   /** Returns the link as operators see it. @throws {ShardError} */
   async view(options: { readonly deadlineMs: number }): Promise<LinkView> {
-    const { states, reads } = this.#config;
+    const { states, reads, setbacks } = this.#config;
     const { link, name, copies, status: { state, reason, detail } } = this;
     const { prefixes, direction, peer } = link;
     const { asked, clearThrough } = this.#current.giver;
@@ -388,10 +408,14 @@ export class Peer {
         return leftToCopy();
       });
     const oldest = waiting?.oldest;
+    const isIntact = link.identity === states.identity && !setbacks.isRecovered;
+    const receivedUpTo = isIntact ? states.placeOf(link).position : 0;
     const isStored = link.status.state === state && link.status.reason === reason;
     return {
       ...{ name, url: link.address?.url, prefixes, direction, state, reason, detail, copies },
       ...link.address?.ca && { ca: link.address.ca },
+      ...receivedUpTo > 0 && { receivedUpTo },
+      ...states.settings.firstCopyFrom?.includes(name) && { isFirstCopy: true },
       rateBytes: link.terms.rateBytes,
       sinceMicros: isStored ? link.status.sinceMicros : reads.versionNow,
       lagMicros: oldest === undefined ? 0 : Math.max(1, reads.versionNow - oldest),
@@ -414,6 +438,11 @@ export class Peer {
     const { to, position } = this.heard?.head ?? {};
     const { id, identity } = this.link;
     return to?.id === id && to.identity === identity ? position ?? 0 : 0;
+  }
+
+  /** The parts of a head that a check or a barrier waits for. No message is held while they are unsent. */
+  get #news(): string {
+    return `${this.wanted?.id} ${this.barriers.news}`;
   }
 
   get #isHalted(): boolean {

@@ -262,7 +262,9 @@ type Found = { readonly found: number; readonly horizon: number };
 const all: PageBounds = { keyCountMax: Infinity, sizeBytesMax: Infinity };
 
 /** Returns the rows of all trees in the order of keys, as far as all have come. */
-function merged<Row extends readonly [string, unknown]>(parts: readonly Part<Row>[]): Part<Row> {
+function merged<Row extends readonly [string, ...unknown[]]>(
+  parts: readonly Part<Row>[],
+): Part<Row> {
   const next = parts.flatMap((part) => part.next ?? []).sort().at(0);
   const rows = ([] as Row[]).concat(...parts.map((part) => part.rows))
     .filter((row) => next === undefined || row[0] < next);

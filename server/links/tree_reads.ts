@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { crc32 } from "node:zlib";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 import {
   linkedKeyOf,
@@ -29,7 +30,7 @@ import {
 } from "../../sharding/shard/conflicts/record.ts";
 import { type Links, type LinkSettings, linksOf } from "../../sharding/shard/conflicts/settings.ts";
 import { hasMovedExpiry } from "../../sharding/shard/conflicts/lifetime.ts";
-import { viewOf } from "../../sharding/shard/conflicts/view.ts";
+import { isOver, viewOf } from "../../sharding/shard/conflicts/view.ts";
 import {
   covers,
   decodeName,
@@ -40,6 +41,7 @@ import {
   type WriteName,
 } from "../../sharding/shard/conflicts/write.ts";
 import type { StoreValue } from "../../sharding/shard/model/replica_store.ts";
+import { valueBodyStart, valueContentType, valueExpiry } from "../../sharding/shard/model/value.ts";
 import { type Knowledge, seenOf } from "./knowledge.ts";
 import type { Tree, TreeRead } from "./trees.ts";
 import { type CursorEntry, entriesOf } from "../../sharding/shard/model/cursor_entries.ts";
@@ -53,6 +55,8 @@ export interface KeyState {
   readonly fresh: readonly Write[];
   /** As in its record. */
   readonly toldAt: number;
+  /** Of its visible value, if the read was `withValues`; 0 if that cannot be compared. */
+  readonly digest?: number;
 }
 
 /** Bounds of a page. Bytes are those of keys, names and fresh writes. */
@@ -70,6 +74,8 @@ export interface KeysAt {
   readonly links: LinkSettings;
   /** Leaves out keys with neither a value nor a lost write. */
   readonly withoutDead?: boolean;
+  /** Includes a digest of each visible value in sums and records. */
+  readonly withValues?: boolean;
 }
 
 /** The changes under some prefixes above `after`, up to `at`. */
@@ -88,7 +94,7 @@ export interface Part<Row> {
 }
 
 /** A {@linkcode KeyState} between nodes. */
-export type PackedKey = readonly [key: string, bytes: Uint8Array];
+export type PackedKey = readonly [key: string, bytes: Uint8Array, digest?: number];
 
 /** Knowledge between nodes. Without it all writes count as known. */
 type Knowing = {
@@ -209,7 +215,10 @@ export const recordsRead: TreeRead<KeysAt & Knowing & PageBounds, Part<PackedKey
     const rows: PackedKey[] = [];
     let sizeBytes = 0;
     const next = await walkRecords(question, tree, (key, record) => {
-      const row = pack(key, record);
+      const packed = pack(key, record);
+      const row: PackedKey = question.withValues
+        ? [key, packed[1], digestOf(key, record, question.at)]
+        : packed;
       sizeBytes += sizeOfRow(row);
       const isFull = rows.length >= tree.share * question.keyCountMax ||
         (rows.length > 0 && sizeBytes > tree.share * question.sizeBytesMax);
@@ -223,12 +232,11 @@ export const sumsRead: TreeRead<KeysAt & { keyCountMax: number }, Part<[string, 
   name: "link_sums",
   async read(question, tree) {
     const rows: [key: string, sum: number][] = [];
-    const next = await walkRecords(
-      question,
-      tree,
-      (key, { writes }) =>
-        rows.length < tree.share * question.keyCountMax && rows.push([key, sumOf(key, writes)]) > 0,
-    );
+    const next = await walkRecords(question, tree, (key, record) => {
+      if (rows.length >= tree.share * question.keyCountMax) return false;
+      const digest = question.withValues ? digestOf(key, record, question.at) : 0;
+      return rows.push([key, addedSums(sumOf(key, record.writes), digest)]) > 0;
+    });
     return { rows, next };
   },
 };
@@ -306,11 +314,17 @@ export function addedSums(left: number, right: number): number {
 }
 
 /** Reads a key that a tree has packed. */
-export function unpackKey([key, bytes]: PackedKey): KeyState {
+export function unpackKey([key, bytes, digest]: PackedKey): KeyState {
   const reader = new ByteReader(bytes);
   const toldAt = reader.varint();
   const known = reader.list(decodeName);
-  return { key, toldAt, known, fresh: reader.list(decodeWrite) };
+  return {
+    key,
+    toldAt,
+    known,
+    fresh: reader.list(decodeWrite),
+    ...digest !== undefined && { digest },
+  };
 }
 
 type IsKnown = (key: string, write: Write) => boolean;
@@ -484,6 +498,20 @@ async function walk(
 
 function bytesAt({ source, valueStart, valueEnd }: CursorEntry): Uint8Array {
   return source.subarray(valueStart, valueEnd);
+}
+
+/**
+ * Hashes a key with the bytes, content type and expiry that readers get. On the wire: never change.
+ *
+ * Returns 0 once one of its writes has expired, because each site decides that by its own clock.
+ */
+function digestOf(key: string, { writes, shown }: StoredRecord, at: number): number {
+  if (writes.some((write) => isOver(write, at))) return 0;
+  if (shown === undefined) return 1;
+  const { bytes, bytes: { length } } = shown;
+  const head = `${key}\n${valueContentType(bytes, 0, length)}\n${valueExpiry(bytes, 0, length)}`;
+  const body = bytes.subarray(valueBodyStart(bytes, 0, length));
+  return 2 + (body.length === 0 ? crc32(head) : crc32(body, crc32(head)));
 }
 
 /** Hashes a key with each name of its writes, in two lanes, and adds the hashes. On the wire: never change. */

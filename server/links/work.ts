@@ -14,6 +14,7 @@ import { pause } from "../../sharding/shard/model/pause.ts";
 import type { ElectionSetting } from "../../consensus/definitions.ts";
 import { Dialer, type DialerConfig } from "./dialer.ts";
 import { metByAll, middleClock } from "./directory.ts";
+import { type HeadOf, settleFirstCopy } from "./first_copy.ts";
 import type { HoldLimits, LinkHolds } from "./holds.ts";
 import { type Knowledge, seenOf } from "./knowledge.ts";
 import { type LinkCaller, LinkError } from "./link_admin.ts";
@@ -27,7 +28,7 @@ import { Sweep } from "./sweep.ts";
 
 /** Dependencies of {@linkcode Work}. */
 export interface WorkConfig extends StatesConfig, HoldLimits, TagsConfig, ElectionSetting {
-  readonly database: Pick<Database, "run" | "catalog">;
+  readonly database: Pick<Database, "run" | "catalog" | "scan">;
   readonly holds: LinkHolds;
   readonly caller: LinkCaller;
   readonly random: Random;
@@ -69,6 +70,7 @@ export class Work {
   readonly #upkeep = new JobTracker();
   readonly #shared: DialerConfig;
   readonly #running = new Map<string, Running>();
+  readonly #headOf: HeadOf = (name) => this.#running.get(name)?.peer.heard?.head;
   #met: { readonly from: readonly unknown[]; readonly knowledge: Knowledge } | undefined;
   #letGo: ReadonlyMap<string, string> = new Map();
 
@@ -82,6 +84,7 @@ export class Work {
     this.sweep = new Sweep({ ...config, met: (key) => seenOf(this.#metByAll, key) });
     this.#shared = {
       ...{ ...config, states, setbacks },
+      headOf: this.#headOf,
       keepHolds: () => this.#keepHolds(),
       settle: () => this.settle(),
       tell: (kind, reason) => config.tell(eventOf(kind, reason)),
@@ -137,6 +140,12 @@ export class Work {
     await this.#background(this.settle().then(() => this.#keepHolds()));
   }
 
+  /** Has the peer of a link send a head at once, if this side calls it and the last call succeeded. Never rejects. */
+  async probe(name: string): Promise<void> {
+    const running = this.#running.get(name);
+    if (running && !running.peer.failure) await this.#background(running.dialer.probe());
+  }
+
   /** Stores the result of a check, which is a problem of the cluster until a check finds no difference. */
   async noteDifferences(name: string, count: number): Promise<void> {
     const { states } = this;
@@ -165,6 +174,8 @@ export class Work {
       if (rows !== directory.rows) await states.commit({ directory: { ...directory, rows } });
       await settleTags(states, this.config);
       await settleMergeRules(states, this.config);
+      const present = (): Promise<number> => this.config.reads.present(states.soon);
+      await settleFirstCopy(states, { headOf: this.#headOf, present });
       const { correctionMicros: before, prefixes, isExact } = states.settings;
       // 35 years: whatever a peer says, a rank stays a safe integer.
       const middle = Math.max(-(2 ** 50), Math.min(middleClock(rows) ?? before, 2 ** 50));

@@ -79,6 +79,7 @@ export function buildLinks(env: Environment, inputs: LinkInputs): LinkService {
       return router.isPlaced ? router.placed.shards.at(0) : local()?.group;
     },
     hasLinks: () => holdsData && hasLinks(local()?.replica.horizons.catalog),
+    firstCopyFrom: () => local()?.replica.site?.firstCopyFrom,
     mayHaveLinks: () =>
       !holdsData || hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     catchUp: async (options) => await local()?.gate.version(options),

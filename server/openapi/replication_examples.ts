@@ -57,6 +57,8 @@ const link = {
   lagMs: 40,
   waitingKeys: 2,
   waitingBytes: 96,
+  receivedUpTo: "2026-12-27T11:52:40.112000Z",
+  firstCopy: false,
   copies: [],
   clockAheadMs: 1,
   conflicts: 0,
@@ -113,7 +115,12 @@ export const replicationExamples: Examples = {
     body: { token: "ank_aceb41ecc33bd91a_SECRET" },
     response: { done: true },
   },
-  removeLink: { url: "/v1/admin/links/west", response: { done: true } },
+  waitForLink: {
+    url: "/v1/admin/links/west/wait",
+    body: {},
+    response: { done: true, upTo: "00065cfc3a1b2c000000" },
+  },
+  removeLink: { url: "/v1/admin/links/west?force=true", response: { done: true } },
   checkLink: {
     url: "/v1/admin/links/west/check",
     response: startedJob("linkCheck", { name: "west" }),

@@ -54,9 +54,7 @@ export async function roleRefusalOf(
 ): Promise<Error | undefined> {
   const { context: { database }, role: before, deadlineMs } = exchange;
   const { status } = response;
-  const showsData = dataDependentStatuses.includes(status) ||
-    (status < 400 && (exchange.isRead || exchange.hasOnlyRead));
-  if (!showsData || !servesData(route)) return undefined;
+  if (!showsData(exchange, response) || !servesData(route)) return undefined;
   const kind = readKindOf(route, exchange);
   let { role } = database;
   if (outcomeOf(role, kind) === "confirm") {
@@ -109,6 +107,17 @@ export function stateRole(exchange: Exchange, response: Response): void {
   if (isSecondary(role)) response.headers.set(roleHeader, role.name);
 }
 
+/** Admin routes describe the cluster that they are sent to, whatever its role. */
+export function servesData({ traits, path }: RouteDescription): boolean {
+  return traits.servedBy !== "receiver" && !path.startsWith("/v1/admin/");
+}
+
+/** Tells whether a response depends on the stored data, and its request has changed nothing. */
+export function showsData(exchange: Exchange, { status }: Response): boolean {
+  return dataDependentStatuses.includes(status) ||
+    (status < 400 && (exchange.isRead || exchange.hasOnlyRead));
+}
+
 function readKindOf({ hidesRole }: RouteDescription, exchange: Exchange): RequestKind {
   const isStale = exchange.stalenessMsMax === Infinity && exchange.givenSession === 0;
   if (hidesRole === true) return isStale ? "etcdStaleRead" : "etcdCall";
@@ -123,11 +132,6 @@ function warnOfSuccessor(route: RouteDescription, exchange: Exchange, role: Seco
   const text = "This cluster is no longer the primary. Its data may be stale, and a " +
     `token revoked here stays valid on its successor ${role.successor}`;
   exchange.warn("former_primary", text);
-}
-
-/** Admin routes describe the cluster that they are sent to, whatever its role. */
-function servesData({ traits, path }: RouteDescription): boolean {
-  return traits.servedBy !== "receiver" && !path.startsWith("/v1/admin/");
 }
 
 async function awaitSession({ context, givenSession, deadlineMs }: Exchange): Promise<void> {

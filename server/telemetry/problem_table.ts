@@ -293,6 +293,14 @@ const table = {
     runbook: "links.md",
     nextStep: "Check the link's rate limit and the network between the clusters",
   },
+  link_first_copy: {
+    severity: "warning",
+    condition: "A cluster that was empty when it was linked serves no data yet",
+    metric: "link_first_copy",
+    alert: { name: "LinkFirstCopy", delayMinutes: 60 },
+    runbook: "links.md#a-new-site-is-not-ready",
+    nextStep: "Use the other cluster meanwhile; ankylo link list shows the progress",
+  },
   link_differs: {
     severity: "warning",
     condition: "The last `ankylo link check` on this cluster found differing keys",

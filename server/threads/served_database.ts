@@ -126,12 +126,14 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   let toldAbandoned: DatabaseTime["abandoned"];
   let wasRestoreUnknown: boolean | undefined;
   let toldScope: Database["retryScope"];
+  let wasInFirstCopy = false;
   const time = (): DatabaseTime => {
     const { versionNow, isStill, abandoned, isRestoreUnknown, site, hasLegacyBatches } = database;
     awaitsPromotion = database.mayFollow === true;
     toldAbandoned = abandoned;
     wasRestoreUnknown = isRestoreUnknown;
     toldScope = database.retryScope;
+    wasInFirstCopy = site?.firstCopyFrom !== undefined;
     return {
       versionNow,
       isStill,
@@ -144,7 +146,8 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   };
   const hasNews = () =>
     database.abandoned?.before !== toldAbandoned?.before ||
-    database.isRestoreUnknown !== wasRestoreUnknown;
+    database.isRestoreUnknown !== wasRestoreUnknown ||
+    (database.site?.firstCopyFrom !== undefined) !== wasInFirstCopy;
   // A front must know the discarded versions before it sees a later one, or it would advance sessions past them.
   port.beforeSend = () => {
     // Likewise, it must know of a change of role before it sees the data.

@@ -242,7 +242,8 @@ export const problemKinds = {
   no_leader: {
     status: 503,
     title: "No leader",
-    description: "No leader was reachable before the deadline. Nothing was applied.",
+    description:
+      "No leader was reachable before the deadline, or, with the `reason` `first_copy`, a new linked site lacks data. Nothing was applied.",
     isRetryable: true,
   },
   standby: {

@@ -14,7 +14,7 @@ import type {
 } from "../../storage/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../shard/api/database.ts";
-import type { LinkedSite } from "../shard/conflicts/site.ts";
+import { type LinkedSite, newerSite } from "../shard/conflicts/site.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import { joinedCatalog } from "../shard/model/declarations.ts";
 import type { ArchivePosition } from "../shard/replica/horizon_drawing.ts";
@@ -117,7 +117,10 @@ export class MergedReplica implements ReplicaView {
   }
 
   get site(): LinkedSite | undefined {
-    return this.#replicas[0]?.site;
+    let newest: LinkedSite | undefined;
+    // A read may come from any shard, while the others still lag.
+    for (const { site } of this.#replicas) newest = newerSite(newest, site);
+    return newest;
   }
 
   get isFollowing(): boolean {

@@ -3,9 +3,10 @@
  *
  * @module
  */
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { connect, createServer, type Socket } from "node:net";
+import { connect as connectClient } from "../../client/mod.ts";
 import { wordsOf } from "../../server/cli/tools/shell_words.ts";
 import { certificates, hasOpenssl } from "../support/certificates.ts";
 import { runCommand } from "../support/command_process.ts";
@@ -168,6 +169,82 @@ async function followManual(site: Site, isCable: boolean): Promise<void> {
 // Guarantee: REP-1
 Deno.test("two clusters go on alone and come to hold the same, as the manual shows", () =>
   withSite((site) => followManual(site, true)));
+
+// Guarantee: REP-6
+Deno.test("no command reports success during a first copy, and the new site is not ready", () =>
+  withSite(async (site) => {
+    const workers = ["--http-workers", "1", "--http-workers-always"];
+    const [east, west] = await Promise.all([site.start("east"), site.start("west", ...workers)]);
+    const at = (node: NodeProcess, line: string) =>
+      cli(line.split(" "), { environment: { ANKYLO_URL: node.url } });
+    const operations = Array.from({ length: 500 }, (_, index) => (
+      { op: "set", key: `order/${index}`, value: "x".repeat(200) }
+    ));
+    const headers = { "content-type": "application/json" };
+    const body = JSON.stringify({ operations });
+    await (await east.ask("/v1/batch", { method: "POST", headers, body })).text();
+    await run(east, `link add west ${west.url} --as east --rate 100`);
+    const lines = ["link check west", "link remove west", "link wait west --timeout 1s"];
+    for (const { exitCode, stderr } of await Promise.all(lines.map((line) => at(east, line)))) {
+      equal(exitCode, 1);
+      match(stderr, /west has yet to receive about \d+ keys/);
+    }
+    for (const path of ["/readyz", "/primary", "/replica", ...Array(8).fill("/v1/kv/order/99")]) {
+      const response = await fetch(west.url + path, { headers: { connection: "close" } });
+      deepEqual([response.status, (await response.json()).reason], [503, "first_copy"], path);
+    }
+    match(await run(west, "link list"), /first copy from east is incomplete/);
+    match((await at(west, "status")).stdout, /first copy from east is incomplete/);
+    match(await (await west.ask("/metrics")).text(), /^ankylo_link_first_copy{link="east"} 1$/m);
+
+    await run(west, "link set east --rate 0");
+    await run(east, "link wait west");
+    equal(await get(west, "order/99"), "x".repeat(200));
+    equal(await run(east, "link check west"), "500 keys, no differences\n");
+    await run(east, "link pause west");
+    await put(west, "late", "1");
+    match((await at(east, "link remove west")).stderr, /writes of west after .* --force/);
+    equal(await run(east, "link remove west --force"), "removed\n");
+  }));
+
+Deno.test("a client with a token for each site fails over, as the manual shows", () =>
+  withSite(async (site) => {
+    const root = site.file("tokens", "root:s3cr3t");
+    const nodes = await Promise.all(
+      ["east", "west"].map((name) => site.start(name, "--access-token-file", root)),
+    );
+    const [east, west] = nodes;
+    const admin = (node: NodeProcess, line: string) => run(node, `${line} --token s3cr3t`);
+    await admin(east, `link add west ${west.url} --as east --peer-token-file ${root}`);
+    const [eastToken, westToken] = await Promise.all(
+      nodes.map(async (node) =>
+        JSON.parse(await admin(node, "token create shop --write shop/ --read shop/ -o json")).token
+      ),
+    );
+    const manual = Deno.readTextFileSync(new URL("../../docs/reference/links.md", import.meta.url));
+    const recipe = manual.split("## Fail over between sites")[1].split(/```.*/)[1];
+    const given = {
+      connect: connectClient,
+      eastUrl: east.url,
+      westUrl: west.url,
+      eastToken,
+      westToken,
+    };
+    await using db: ReturnType<typeof connectClient> = new Function(
+      ...Object.keys(given),
+      `${recipe}; return db;`,
+    )(...Object.values(given));
+    await until("sessions to name their site", async () => {
+      await db.set("shop/a", 1);
+      return !db.session.endsWith("0000");
+    });
+    await admin(east, "link wait west");
+    await east.kill();
+    await rejects(db.get("shop/a"), { code: "gone" });
+    equal(await db.get("shop/a"), 1);
+    await db.set("shop/b", 2);
+    equal(await db.get("shop/b"), 2);
+  }));
 
 const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
   "the manual with pause and resume": (site) => followManual(site, false),

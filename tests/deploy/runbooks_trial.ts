@@ -431,9 +431,10 @@ trial("a link is mended, compared and removed", ["openssl"], async (given) => {
   await run("ankylo link pause west");
   await run("ankylo link resume west");
   await untilIs(/running/);
+  await run("ankylo link wait west");
   await run("ankylo link check west");
   await run("ankylo conflicts");
-  await run("ankylo link remove west");
+  await run("ankylo link remove west --force");
 });
 
 trial("the key of encryption is changed", ["openssl"], async (given) => {

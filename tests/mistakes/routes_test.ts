@@ -40,7 +40,7 @@ const skippedRoutes: Readonly<Record<string, RegExp>> = {
 
 /** These need a state that the test does not set up. Their examples get no 400, so each mistake must. */
 const statefulRoutes =
-  /Standby(To)?$|^(startRestore|(check|rehearse)Promotion|(override|dismiss)Fencing|listDivergedWrites|runSwitchoverStep|decideConflict|forgetArchive|adoptItems|getLink|checkLink)$/;
+  /Standby(To)?$|^(startRestore|(check|rehearse)Promotion|(override|dismiss)Fencing|listDivergedWrites|runSwitchoverStep|decideConflict|forgetArchive|adoptItems|getLink|checkLink|waitForLink)$/;
 
 const document = { op: "set", key: "doc", value: { stock: 5 } };
 const seen = "0006639c0fafe4110000";

@@ -12,8 +12,10 @@ import { shownKey } from "../support/entry_text.ts";
 import { runJob } from "../support/job_follower.ts";
 import { prefixShown } from "../support/key_argument.ts";
 import { ageText, grouped, printJson, printTable, sizeText, visible } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
 import {
   clientOf,
+  duration,
   type ServerVerbOptions,
   size,
   withExamples,
@@ -21,6 +23,7 @@ import {
 } from "../support/verb_options.ts";
 import type { Link, Links } from "../support/responses.ts";
 import { type Segment, segment } from "../support/api_paths.ts";
+import { runWait } from "./link_wait.ts";
 
 interface LinkOptions extends ServerVerbOptions {
   readonly as?: string;
@@ -32,11 +35,14 @@ interface LinkOptions extends ServerVerbOptions {
   readonly peerTokenFile?: string;
   readonly ca?: string;
   readonly rate?: number;
+  readonly force?: boolean;
 }
 
 interface Comparison {
   readonly keyCount: number;
   readonly differingCount: number;
+  /** Absent from a server of release 0.6.0, which also disregards the backlog. */
+  readonly valuesCompared?: boolean;
   readonly differing: readonly { readonly key?: string; readonly keyBase64?: string }[];
 }
 
@@ -109,20 +115,28 @@ export function defineLink(command: Command, io: CliIo): void {
     throw new CliError("not_found", `Cannot change ${name}: there is no such link`);
   });
 
-  const orders = [
-    ["pause", "pause replication in both directions", "paused"],
-    ["remove", "remove a link. Both clusters keep their data", "removed"],
-  ] as const;
-  for (const [order, description, done] of orders) {
-    verb(order, description).argument("<link>", nameHelp)
-      .action(async (name: string, options: LinkOptions) => {
-        const client = clientOf(io, options);
-        const answer = order === "remove"
-          ? await client.json(pathOf(name), { method: "DELETE" })
-          : await client.json(`${pathOf(name)}/${order}`, { method: "POST" });
-        await (options.output === "json" ? printJson(io, answer) : io.write(`${done}\n`));
-      });
-  }
+  verb("pause", "pause replication in both directions")
+    .argument("<link>", nameHelp)
+    .action(async (name: string, options: LinkOptions) => {
+      const answer = await clientOf(io, options).json(`${pathOf(name)}/pause`, { method: "POST" });
+      await printOrder(io, { name, options, answer, done: "paused" });
+    });
+
+  verb("remove", "remove a link that has no backlog. Both clusters keep their data", [
+    "link remove west",
+    "link remove west --force",
+  ])
+    .argument("<link>", nameHelp)
+    .option("--force", "remove it even if a cluster may lack writes of the other, or is lost")
+    .action((name: string, options: LinkOptions) => runRemove(io, name, options));
+
+  verb("wait", "wait until the remote cluster has every write from before this command", [
+    "link wait west",
+    "link wait west --timeout 10m",
+  ])
+    .argument("<link>", nameHelp)
+    .option("--timeout <duration>", "exit with 1 after this time (default: no limit)", duration)
+    .action((name: string, options: LinkOptions) => runWait(io, name, options));
 
   verb("resume", "resume a link that was paused manually, by a restore or by a promotion", [
     "link resume west",
@@ -132,7 +146,10 @@ export function defineLink(command: Command, io: CliIo): void {
     .option("--peer-token-file <file>", `${tokenHelp}; archives do not contain it`)
     .action((name: string, options: LinkOptions) => runResume(io, name, options));
 
-  verb("check", "compare the data of both clusters online. Exits with 1 if any keys differ")
+  verb(
+    "check",
+    "compare the data of both clusters online. Exits with 1 if any keys differ, or a backlog remains",
+  )
     .argument("<link>", nameHelp)
     .action((name: string, options: LinkOptions) => runCheck(io, name, options));
 }
@@ -157,6 +174,7 @@ async function runPut(io: CliIo, name: string, options: LinkOptions): Promise<vo
   const answer = await clientOf(io, options).json<Link>(pathOf(name), { method: "PUT", json });
   if (options.output === "json") return await printJson(io, answer);
   await io.write(stateLine(answer));
+  io.writeError(backlogLines(answer));
 }
 
 async function runResume(io: CliIo, name: string, options: LinkOptions): Promise<void> {
@@ -169,7 +187,47 @@ async function runResume(io: CliIo, name: string, options: LinkOptions): Promise
     await client.json(pathOf(name), { method: "PUT", json: { token } });
   }
   const answer = await client.json(`${pathOf(name)}/resume`, { method: "POST" });
-  await (options.output === "json" ? printJson(io, answer) : io.write("resumed\n"));
+  await printOrder(io, { name, options, answer, done: "resumed" });
+}
+
+async function runRemove(io: CliIo, name: string, options: LinkOptions): Promise<void> {
+  const client = clientOf(io, options);
+  // A server of release 0.6.0 knows no `force`, and needs none.
+  const isForced = options.force && "firstCopy" in await client.json(pathOf(name));
+  const path = isForced ? `${pathOf(name)}?force=true` as const : pathOf(name);
+  using _progress = new Progress(io, { unit: "keys", isDeferred: true });
+  const answer = await client.json(path, { method: "DELETE" });
+  await (options.output === "json" ? printJson(io, answer) : io.write("removed\n"));
+}
+
+/** Confirms an order. The backlog goes to stderr, because scripts read the single word. */
+async function printOrder(
+  io: CliIo,
+  { name, options, answer, done }: {
+    readonly name: string;
+    readonly options: LinkOptions;
+    readonly answer: object;
+    readonly done: string;
+  },
+): Promise<void> {
+  if (options.output === "json") return await printJson(io, answer);
+  await io.write(`${done}\n`);
+  try {
+    io.writeError(backlogLines(await clientOf(io, options).json<Link>(pathOf(name))));
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error;
+    io.writeError(`the backlog is unknown: ${visible(error.message)}\n`);
+  }
+}
+
+/** Says what each cluster still lacks. */
+function backlogLines({ name, waitingKeys, copies }: Link): string {
+  const isCopyingIn = copies.some(({ direction }) => direction === "in");
+  return [
+    waitingKeys > 0 &&
+    `${name} has yet to receive about ${grouped(waitingKeys)} keys; see ankylo link wait`,
+    isCopyingIn && `the copy from ${name} is incomplete`,
+  ].flatMap((line) => line ? `${visible(line)}\n` : []).join("");
 }
 
 /** Returns the first token of a file in the form of `--access-token-file`. */
@@ -200,6 +258,7 @@ async function runList(io: CliIo, options: LinkOptions): Promise<void> {
       "duration",
       "lag",
       "backlog",
+      "received up to",
       "clock offset",
       "conflicts",
       "direction",
@@ -217,6 +276,7 @@ async function runList(io: CliIo, options: LinkOptions): Promise<void> {
       link.waitingKeys === 0
         ? ""
         : `${grouped(link.waitingKeys)} keys, ${sizeText(link.waitingBytes)}`,
+      link.receivedUpTo?.replace(/\.\d+Z$/, "Z") ?? "",
       aheadMs === null ? "" : `${aheadMs < 0 ? "-" : "+"}${ageText(Math.abs(aheadMs))}`,
       grouped(link.conflicts),
       link.direction + (bytesPerSecond === 0 ? "" : `, ${sizeText(bytesPerSecond)}/s`),
@@ -226,6 +286,9 @@ async function runList(io: CliIo, options: LinkOptions): Promise<void> {
   );
   for (const link of links) {
     if ((link.reason ?? link.detail) !== null) await io.write(stateLine(link));
+    if (!link.firstCopy) continue;
+    const name = visible(link.name);
+    await io.write(`the first copy from ${name} is incomplete, so this cluster serves no data\n`);
   }
 }
 
@@ -238,6 +301,12 @@ async function runCheck(io: CliIo, name: string, options: LinkOptions): Promise<
   else {
     const keys = differing.map(({ key, keyBase64 }) => visible(shownKey({ key, keyBase64 })));
     await io.write(keys.map((key) => `${key}\n`).join(""));
+  }
+  if (found.valuesCompared !== true) {
+    const backlog = found.valuesCompared === undefined ? " or the backlog" : "";
+    io.writeError(
+      `only the IDs of writes were compared, not values${backlog}: a cluster runs release 0.6.0\n`,
+    );
   }
   if (differingCount === 0) return;
   const counts = `${grouped(differingCount)} of ${grouped(keyCount)}`;

@@ -49,7 +49,7 @@ global_defs {
 # A node that keeps failing gives up the address, even if it hears no other host. A timeout (28)
 # does not count, because all nodes may be busy.
 vrrp_script ankylo_serves {
-  script "/bin/sh -c '${probe("/readyz")} || test $? = 28'"
+  script "/bin/sh -c '${probe("/readyz/replicas")} || test $? = 28'"
   interval 1
   timeout 4
   fall 5

@@ -18,10 +18,23 @@ import { figures, Table } from "../parts/table.js";
 const pageSize = 10;
 const directions = { both: "two-way", in: "inbound", out: "outbound" };
 
-const showState = ({ state, copies, detail, reason }) =>
-  htm`<i class=${`dot ${state === "running" || state === "copying" ? "" : "warning"}`} />${state}
+const showState = ({ state, copies, detail, reason, firstCopy }) =>
+  htm`<i class=${`dot ${
+    !firstCopy && (state === "running" || state === "copying") ? "" : "warning"
+  }`} />${state}
     ${copies.map(({ direction, progress }) => `, ${percent(progress)} ${directions[direction]}`)}
-    <div class="soft small">${detail ?? reason}</div>`;
+    <div class="soft small">${detail ?? reason}</div>
+    ${
+    firstCopy &&
+    htm`<div class="small">First copy incomplete: this cluster serves no data yet</div>`
+  }`;
+
+const showReceived = ({ direction, receivedUpTo }) => {
+  if (receivedUpTo) {
+    return htm`<span title=${receivedUpTo}>${new Date(receivedUpTo).toLocaleString()}</span>`;
+  }
+  return direction === "out" ? "" : "copy incomplete";
+};
 
 const linkColumns = [
   { title: "Cluster", show: ({ name, url }) => htm`<b title=${url}>${name}</b>` },
@@ -38,6 +51,7 @@ const linkColumns = [
     (link) => `${many(link.waitingKeys, "key")}, ${bytes(link.waitingBytes)}`,
     "wide",
   ),
+  figures("Received up to", showReceived, "wide"),
   figures("Conflicts", ({ conflicts }) => count(conflicts)),
 ];
 

@@ -6,8 +6,8 @@
  *
  * Invariants:
  *
- *  1. A node runs one job of a kind at a time, and of backups, indexes, analyses and checks of links one with
- *     the same parameters.
+ *  1. A node runs one job of a kind at a time, and of backups, indexes and analyses one with the same parameters.
+ *     Each check of a link is a job of its own, because it must cover the writes before its request.
  *  2. A node remembers its last `jobCountMax` jobs, and all that run.
  *  3. An id never names two jobs, even after a restart.
  *
@@ -142,12 +142,10 @@ export class Jobs {
   /** Answers with the running job of the same work. Starts one if there is none. */
   start(exchange: MainExchange<Job>, work: Work): Response {
     const workOf = ({ kind, parameters }: Pick<Work, "kind" | "parameters">) =>
-      ["backup", "index", "analyze", "linkCheck"].includes(kind)
-        ? JSON.stringify(parameters)
-        : kind;
+      ["backup", "index", "analyze"].includes(kind) ? JSON.stringify(parameters) : kind;
     const running = [...this.#jobs.values()]
       .find((job) => job.state === "running" && workOf(job) === workOf(work));
-    const job = running ?? this.#start(work);
+    const job = running === undefined || work.kind === "linkCheck" ? this.#start(work) : running;
     const response = exchange.answerObject(job, 202);
     response.headers.append("location", pathPrefix + job.id);
     return response;

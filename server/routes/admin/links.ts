@@ -5,14 +5,20 @@
  *
  * @module
  */
-import { ignore, ignoring } from "../../../storage/env/mod.ts";
+import { ignore, ignoring, Semaphore } from "../../../storage/env/mod.ts";
 import { checkNewPrefix } from "../../access/prefix_rule.ts";
 import {
   certificatesIn,
   hasDamagedCertificate,
   whyInvalidAt,
 } from "../../config/certificate_chain.ts";
-import { type LinksView, type LinkView, ShardError, unlessAborted } from "../../node/mod.ts";
+import {
+  type LinksView,
+  type LinkView,
+  ShardError,
+  unlessAborted,
+  untilStopped,
+} from "../../node/mod.ts";
 import { isLoopback, parseSize, serverUrl, sizeHint } from "../../config/values.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
@@ -21,6 +27,7 @@ import { readProblems, route, tagged, writeProblems } from "../../middleware/rou
 import { traits } from "../../middleware/route_traits.ts";
 import {
   boolean,
+  flag,
   integer,
   list,
   readFields,
@@ -40,15 +47,22 @@ import {
 import {
   described,
   listSchema,
+  nullable,
   objectSchema,
   prefixProperties,
   time,
   wordSchema,
 } from "../../wire/schemas.ts";
-import { timeText } from "../../wire/times.ts";
+import { parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
 import { trustingFetch } from "../../wire/trusting_fetch.ts";
 import { splitUrl } from "../../wire/url.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
+import {
+  backlogAfterWait,
+  backlogText,
+  drainMsMax,
+  refuseRemovalWithBacklog,
+} from "./link_backlog.ts";
 
 const path = "/v1/admin/links";
 const states = ["copying", "running", "paused", "down", "refused"] as const;
@@ -101,6 +115,9 @@ const linkFields = {
 };
 
 const resumeFields = { token: linkFields.token };
+const waitFields = {
+  upTo: textField("a versionstamp, such as the upTo of an earlier wait", parseVersionstamp),
+};
 
 const linkSchema = objectSchema("Link", {
   name: described("string", "Name of the other cluster"),
@@ -115,6 +132,14 @@ const linkSchema = objectSchema("Link", {
   lagMs: described("number", "Age of the oldest write not yet replicated to the remote cluster"),
   waitingKeys: described("number", "Estimated"),
   waitingBytes: described("number", "Estimated"),
+  receivedUpTo: described(
+    nullable(time),
+    "This cluster has the remote cluster's writes up to this time on the remote clock; null during a copy from it, and on an outbound link",
+  ),
+  firstCopy: described(
+    "boolean",
+    "True while this cluster serves no data, because its first copy from the remote cluster is incomplete",
+  ),
   copies: listSchema(objectSchema("LinkCopy", {
     direction: { type: "string", enum: ["in", "out"] },
     progress: described("number", "From 0 to 1; estimated"),
@@ -128,6 +153,11 @@ const linkSchema = objectSchema("Link", {
 
 const doneSchema = objectSchema("LinkDone", { done: { const: true } });
 
+const drainedSchema = objectSchema("LinkDrained", {
+  done: { const: true },
+  upTo: described("string", "The remote cluster has all writes up to this versionstamp"),
+});
+
 export const linksSchema = objectSchema("Links", {
   name: described("string|null", "Name of this cluster; null until it has had a link"),
   links: listSchema(linkSchema),
@@ -135,23 +165,7 @@ export const linksSchema = objectSchema("Links", {
 
 /** Routes of links. */
 export function linkRoutes(jobs: Jobs) {
-  const order = <Method extends "POST" | "DELETE", Path extends `/${string}`>(
-    kind: "pause" | "remove",
-    declared: { method: Method; path: Path; summary: string },
-  ) =>
-    route({
-      ...declared,
-      operation: `${kind}Link`,
-      traits: traits.localAdmin,
-      parameters: { name: "Name of the remote cluster" },
-      answer: doneSchema,
-      problems: ["not_found", "refused", ...writeProblems],
-      async handle(exchange) {
-        const name = nameOf(exchange, kind === "remove" ? "" : `/${kind}`);
-        await exchange.context.node.links.order(name, kind, orderDeadline(exchange));
-        return exchange.answerObject({ done: true });
-      },
-    });
+  const comparisons = new Semaphore(1);
   return tagged("Replication", [
     route({
       method: "GET",
@@ -215,15 +229,65 @@ export function linkRoutes(jobs: Jobs) {
         return exchange.answerObject(linkObject(link));
       },
     }),
-    order("remove", {
+    route({
       method: "DELETE",
       path: `${path}/{name}`,
-      summary: "Remove a link, keeping the keys on both sides",
+      operation: "removeLink",
+      traits: traits.localAdmin,
+      summary: "Remove a link that has no backlog, keeping the keys on both sides",
+      parameters: {
+        name: "Name of the remote cluster",
+        force: "Remove it even if a site may lack writes of the other",
+      },
+      query: { force: flag },
+      answer: doneSchema,
+      problems: ["not_found", "refused", ...writeProblems],
+      async handle(exchange, { force = false }) {
+        const name = nameOf(exchange);
+        const deadline = orderDeadline(exchange);
+        if (!force) await refuseRemovalWithBacklog(exchange.context, { name, ...deadline });
+        await exchange.context.node.links.order(name, "remove", deadline);
+        return exchange.answerObject({ done: true });
+      },
     }),
-    order("pause", {
+    route({
       method: "POST",
       path: `${path}/{name}/pause`,
+      operation: "pauseLink",
+      traits: traits.localAdmin,
       summary: "Pause a link in both directions",
+      parameters: { name: "Name of the remote cluster" },
+      answer: doneSchema,
+      problems: ["not_found", "refused", ...writeProblems],
+      async handle(exchange) {
+        const name = nameOf(exchange, "/pause");
+        await exchange.context.node.links.order(name, "pause", orderDeadline(exchange));
+        return exchange.answerObject({ done: true });
+      },
+    }),
+    route({
+      method: "POST",
+      path: `${path}/{name}/wait`,
+      operation: "waitForLink",
+      traits: traits.localRead,
+      summary: "Wait until the remote cluster has every write from before this request",
+      parameters: { name: "Name of the remote cluster" },
+      body: { title: "LinkBarrier", ...schemaOf(waitFields) },
+      answer: drainedSchema,
+      problems: ["not_found", "refused", "upgrading", ...readProblems],
+      async handle(exchange) {
+        const { node: { links }, closing } = exchange.context;
+        const name = nameOf(exchange, "/wait");
+        const { value } = await exchange.readMessage({ isOptional: true });
+        const request = readFields(waitFields, value);
+        const passing = links.barrier(name, request, orderDeadline(exchange));
+        const outcome = await exchange.resources.wait(() => untilStopped(passing, closing));
+        if (outcome === undefined) throw new RequestError("stopping", "The server is stopping");
+        const upTo = versionstampText(outcome.upTo);
+        if (outcome.lagging.length === 0) return exchange.answerObject({ done: true, upTo });
+        const details = { upTo, waitingKeys: outcome.link?.waitingKeyCount };
+        return exchange.problem("deadline_exceeded", backlogText(outcome), details);
+      },
     }),
     route({
       method: "POST",
@@ -253,18 +317,27 @@ export function linkRoutes(jobs: Jobs) {
       path: `${path}/{name}/check`,
       operation: "checkLink",
       traits: traits.localAdmin,
-      summary: "Start comparing the data on both sides of a link",
+      summary: "Start comparing the data on both sides of a link, once it has no backlog",
       parameters: { name: "Name of the remote cluster" },
       ...jobResponse,
       problems: ["not_found", ...readProblems],
       async handle(exchange) {
-        const { startedAtMs, context: { node } } = exchange;
+        const { startedAtMs, context } = exchange;
         const { name } = await linkNamed(exchange, nameOf(exchange, "/check"));
+        let waiting: string | undefined = `for the backlog of the link to ${name}`;
         return jobs.start(exchange, {
           kind: "linkCheck",
           parameters: { name },
+          waiting: () => waiting,
           async run() {
-            const found = await node.links.check(name, { deadlineMs: startedAtMs + checkMsMax });
+            const backlog = await backlogAfterWait(context, { name, waitMs: drainMsMax });
+            if (backlog !== undefined) {
+              const advice = "Run ankylo link wait on both sites, and check again";
+              throw new RequestError("refused", `Cannot compare yet: ${backlog}. ${advice}`);
+            }
+            waiting = undefined;
+            const deadline = { deadlineMs: startedAtMs + checkMsMax };
+            const found = await comparisons.run(() => context.node.links.check(name, deadline));
             return { ...found, differing: found.differing.map(keyDetails) };
           },
         });
@@ -341,6 +414,8 @@ export function linkStatistics(view: LinksView | undefined): object {
     lagMicros: link.lagMicros,
     waitingKeys: link.waitingKeyCount,
     waitingBytes: link.waitingBytes,
+    receivedTime: link.receivedUpTo && link.receivedUpTo / 1e6,
+    firstCopy: link.isFirstCopy === true,
     copyRatio: Object.fromEntries(link.copies.map(({ direction, part }) => [direction, part])),
     clockOffsetMicros: link.clockAheadMicros,
     conflicts: link.conflictCount,
@@ -368,6 +443,8 @@ function linkObject(link: LinkView) {
     lagMs: Math.round(link.lagMicros / 1_000),
     waitingKeys: link.waitingKeyCount,
     waitingBytes: link.waitingBytes,
+    receivedUpTo: link.receivedUpTo === undefined ? null : timeText(link.receivedUpTo),
+    firstCopy: link.isFirstCopy === true,
     copies: link.copies.map(({ direction, part }) => ({ direction, progress: part })),
     clockAheadMs: clockAheadMicros === undefined ? null : Math.round(clockAheadMicros / 1_000),
     conflicts: link.conflictCount,

@@ -4,6 +4,8 @@
  *
  * @module
  */
+import { ignore } from "../../../storage/env/mod.ts";
+import { firstCopyError } from "../../pipeline/first_copy_guard.ts";
 import type { ProblemCode, ProblemDetails } from "../../wire/errors.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
 import { route, tagged } from "../../middleware/route.ts";
@@ -55,7 +57,10 @@ export const healthRoutes = tagged("Monitoring", [
     summary: "Check that the node can serve reads",
     answer: readySchema,
     problems,
-    handle: answerReady,
+    async handle(exchange) {
+      const ready = await checkServing(exchange);
+      return ready instanceof Response ? ready : exchange.answerObject(ready);
+    },
   }),
   route({
     ...open,
@@ -123,6 +128,9 @@ export const healthRoutes = tagged("Monitoring", [
       if (removal !== undefined) return refuse("removed", removal);
       const refusal = roleRefusal(database.role, "replicaCheck");
       if (refusal !== undefined) return refuse(refusal.code as ProblemCode, refusal.message);
+      if (database.site?.firstCopyFrom !== undefined) {
+        return refuse("no_leader", "the site's first copy is incomplete", { reason: "first_copy" });
+      }
       if (lagMs === Infinity) {
         return refuse("no_leader", absence || "this node holds no data, or none yet");
       }
@@ -144,7 +152,7 @@ async function answerPrimary(
   const { cluster, database } = exchange.context;
   let { role } = exchange;
   if (outcomeOf(role, "forPrimary") === "serve") {
-    const ready = await checkReady(exchange);
+    const ready = await checkServing(exchange);
     if (ready instanceof Response) return ready;
     const deadlineMs = exchange.startedAtMs + probeTimeoutMs;
     role = outcomeOf(database.role, "read") === "confirm" || !cluster.holdsData
@@ -157,7 +165,11 @@ async function answerPrimary(
     : exchange.problem(refusal.code as ProblemCode, refusal.message, { primary: false });
 }
 
-/** Answers whether another node may be stopped as far as this one is concerned, and then as `/readyz` does. */
+/**
+ * Answers whether another node may be stopped as far as this one is concerned, and then as `/readyz` does.
+ *
+ * It passes during a first copy. Kubernetes routes by it, and the copy needs the peer's requests to arrive.
+ */
 async function answerReplicasReady(
   exchange: MainExchange<Ready>,
 ): Promise<Response> {
@@ -176,6 +188,20 @@ async function answerReplicasReady(
 async function answerReady(exchange: MainExchange<Ready>): Promise<Response> {
   const ready = await checkReady(exchange);
   return ready instanceof Response ? ready : exchange.answerObject(ready);
+}
+
+/** As {@linkcode checkReady}, but fails during the first copy of a linked site. */
+async function checkServing(exchange: MainExchange): Promise<Ready | Response> {
+  const ready = await checkReady(exchange);
+  if (ready instanceof Response) return ready;
+  const { cluster, database, node } = exchange.context;
+  const deadlineMs = exchange.startedAtMs + probeTimeoutMs;
+  const awaited = cluster.holdsData
+    ? database.site?.firstCopyFrom
+    : await node.links.firstCopyFrom({ deadlineMs }).catch(ignore(ShardError));
+  if (awaited === undefined) return ready;
+  const { code, message, details } = firstCopyError();
+  return exchange.problem(code, message, details);
 }
 
 /** Returns the body for a node that is ready, or else the error response. */

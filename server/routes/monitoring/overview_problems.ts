@@ -151,6 +151,12 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
       add("drill_failed", [], `The last restore drill from ${target} failed`);
     }
   }
+  for (const { name, copies } of links.filter(({ isFirstCopy }) => isFirstCopy)) {
+    const part = copies.find(({ direction }) => direction === "in")?.part;
+    const progress = part === undefined ? "" : ` (${Math.floor(100 * part)} %)`;
+    const detail = `The first copy from ${name} is incomplete${progress}, so no data is served`;
+    add("link_first_copy", [], detail);
+  }
   for (const { name, state, reason, detail = reason, lagMicros, differingCount = 0 } of links) {
     if (differingCount > 0) {
       const keys = differingCount === 1

@@ -55,6 +55,10 @@ export interface LinkSettings {
   readonly mergeRules?: "local" | "shared";
   /** Set while sessions name this site: the highest version of one that it may have returned without its tag. */
   readonly untaggedUpTo?: number;
+  /** Set until the first copy of a site that was empty is complete: the peers that it awaits (`links/first_copy.ts`). */
+  readonly firstCopyFrom?: readonly string[];
+  /** A version that includes that copy. */
+  readonly copiedAt?: number;
   /** The link definitions as base64 of JSON, and the version of the book that had them (`links/states.ts`). */
   readonly bookCopy?: { readonly version: number; readonly text: string };
 }

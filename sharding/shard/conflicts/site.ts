@@ -6,7 +6,7 @@
 import type { Links } from "./settings.ts";
 
 /** See the module. */
-export type LinkedSite = Pick<Links, "name" | "version" | "untaggedUpTo">;
+export type LinkedSite = Pick<Links, "name" | "version" | "untaggedUpTo" | "firstCopyFrom">;
 
 const known = new WeakMap<Links, LinkedSite>();
 
@@ -15,8 +15,8 @@ export function siteOf(links: Links | undefined): LinkedSite | undefined {
   if (!links?.name) return undefined;
   let site = known.get(links);
   if (site === undefined) {
-    const { name, version, untaggedUpTo } = links;
-    known.set(links, site = { name, version, untaggedUpTo });
+    const { name, version, untaggedUpTo, firstCopyFrom } = links;
+    known.set(links, site = { name, version, untaggedUpTo, ...firstCopyFrom && { firstCopyFrom } });
   }
   return site;
 }

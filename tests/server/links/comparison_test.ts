@@ -20,7 +20,12 @@ Deno.test("A check names the keys that differ, and none that are on their way", 
   await east.delete("k000001");
   await west.put("k000002", "y");
   await east.put("new", "y");
-  const found = { keyCount: 200, differingCount: 2, differing: ["k000007", "k000150"] };
+  const found = {
+    keyCount: 200,
+    differingCount: 2,
+    differing: ["k000007", "k000150"],
+    valuesCompared: true,
+  };
   deepEqual(await east.links.check("west", east.soon), found);
   deepEqual(await west.links.check("east", west.soon), found);
 });

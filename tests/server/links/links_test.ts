@@ -15,7 +15,7 @@ Deno.test("Links join the keys of two clusters, and carry their changes both way
   await all.settled();
   for (const site of [east, west]) deepEqual(await site.texts(), { b: "again" });
   equal((await west.view("east"))?.url, undefined);
-  const sound = { keyCount: 1, differingCount: 0, differing: [] };
+  const sound = { keyCount: 1, differingCount: 0, differing: [], valuesCompared: true };
   deepEqual(await east.links.check("west", east.soon), sound);
   deepEqual(await west.links.check("east", west.soon), sound);
 });

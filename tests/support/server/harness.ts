@@ -115,7 +115,8 @@ export function noArchives(work: Partial<ArchiveAdmin> = {}): ArchiveAdmin {
 export function noLinks(work: Partial<LinkAdmin> = {}): LinkAdmin {
   const none = () => Promise.reject(new LinkError("not_found", "There is no such link"));
   const list = () => Promise.resolve({ name: undefined, links: [], clusters: [], droppedCount: 0 });
-  return { list, put: none, order: none, check: none, answer: none, ...work };
+  const orders = { put: none, order: none, barrier: none, check: none, answer: none };
+  return { list, firstCopyFrom: () => Promise.resolve(undefined), ...orders, ...work };
 }
 
 /** Returns a node that does nothing, with some of its methods replaced. */

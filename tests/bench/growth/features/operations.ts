@@ -91,11 +91,11 @@ export const operationFeatures: readonly Feature[] = [
       await scene.store(scene.documents());
       const west = await scene.nodes.start("west");
       const verify = async () => equal(await countOf(west, scene.prefix), scene.size);
-      return { input: { url: scene.http.url, westUrl: west.url }, expected: 0, verify };
+      return { input: { westUrl: west.url }, expected: 0, verify };
     },
-    async cli(ankylo, { url, westUrl }) {
+    async cli(ankylo, { westUrl }) {
       await ankylo(`link add west ${westUrl} --as east`);
-      await untilLinked(new Http(url));
+      await ankylo(`link wait west`);
       return JSON.parse(await ankylo(`link check west -o json`)).differingCount;
     },
   }),

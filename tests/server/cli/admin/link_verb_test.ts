@@ -9,12 +9,13 @@ const links = noLinks({
 const listed = await (await harness({}, idleNode({ links })).send("GET", "/v1/admin/links")).json();
 
 Deno.test("link sends its orders, and says in which state the link is", async () => {
-  const answer = ({ method }: { method: string }) =>
-    Response.json(method === "GET" ? listed : listed.links[0]);
+  const answer = ({ method, path }: { method: string; path: string }) =>
+    Response.json(method === "GET" && !path.endsWith("west") ? listed : listed.links[0]);
   await withStub(answer, async (run, sent) => {
     const line = "link add west https://w --as east --prefix a --prefix b --peer-token-file -";
-    const { stdout } = await run(line.split(" "), { stdin: "# west\neast:secret\n" });
+    const { stdout, stderr } = await run(line.split(" "), { stdin: "# west\neast:secret\n" });
     equal(stdout, "west is refused (token): No\n");
+    match(stderr, /west has yet to receive about 3 keys.*\nthe copy from west is incomplete/);
     await run(["link", "set", "west", "--rate", "0"]);
     for (const order of ["pause", "resume", "remove"]) await run(["link", order, "west"]);
     deepEqual(sent.map(({ method, path, body }) => `${method} ${path.slice(15)} ${body}`.trim()), [
@@ -22,7 +23,9 @@ Deno.test("link sends its orders, and says in which state the link is", async ()
       "GET",
       'PUT /west {"bytesPerSecond":0}',
       "POST /west/pause",
+      "GET /west",
       "POST /west/resume",
+      "GET /west",
       "DELETE /west",
     ]);
     equal((await run(["link", "set", "west"])).exitCode, 2);

@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { authority } from "../../../support/certificate_authority.ts";
 import { hasOpenssl } from "../../../support/certificates.ts";
@@ -86,7 +86,7 @@ Deno.test("orders reach their link, and failures of links have their problems", 
   });
   await h.send("POST", "/v1/admin/links/west/pause");
   await h.send("POST", "/v1/admin/links/west/resume");
-  await h.send("DELETE", "/v1/admin/links/pause");
+  await h.send("DELETE", "/v1/admin/links/pause?force=true");
   deepEqual(orders, ["pause west", "resume west", "remove pause"]);
   equal((await problem(await h.putLink({}, "refused"), 409, "refused")).reason, "scope_overlaps");
   await problem(await h.putLink({}, "not_found"), 404, "not_found");
@@ -100,19 +100,58 @@ Deno.test("GET of a link answers as the list does", async () => {
   await problem(await h.send("GET", "/v1/admin/links/south"), 404, "not_found");
 });
 
-Deno.test("a check of a link is a job, one for each link", async () => {
-  const found = { keyCount: 9, differingCount: 2, differing: ["a", "\xff"] };
+Deno.test("a check of a link is a job, which joins no earlier one", async () => {
+  const found = { keyCount: 9, differingCount: 2, differing: ["a", "\xff"], valuesCompared: true };
   const ending = Promise.withResolvers<typeof found>();
-  const h = linked({ list: listOf(west, { ...west, name: "north" }), check: () => ending.promise });
+  const h = linked({
+    list: listOf(west, { ...west, name: "north" }),
+    barrier: () => Promise.resolve({ upTo: 1, lagging: [] }),
+    check: () => ending.promise,
+  });
   const ids: string[] = [];
   for (const name of ["west", "north", "west"]) {
     ids.push((await (await h.send("POST", `/v1/admin/links/${name}/check`)).json()).id);
   }
-  deepEqual(ids.map((id) => ids.indexOf(id)), [0, 1, 0]);
+  deepEqual(ids.map((id) => ids.indexOf(id)), [0, 1, 2]);
   ending.resolve(found);
   let job;
   do job = await (await h.send("GET", `/v1/admin/jobs/${ids[0]}`)).json(); while (!job.result);
   deepEqual(job.result.differing, [{ key: "a" }, { keyBase64: "/w==" }]);
+});
+
+Deno.test("a wait, a removal and a check report a backlog, and change nothing", async () => {
+  const requests: object[] = [];
+  const link = { ...west, state: "down", detail: "No route" } as const;
+  const h = linked({
+    list: listOf(link),
+    barrier(_, request) {
+      requests.push(request);
+      return Promise.resolve({ upTo: 7, lagging: ["out"], link });
+    },
+  });
+  const path = "/v1/admin/links/west";
+  const late = await problem(await h.send("POST", `${path}/wait`), 504, "deadline_exceeded");
+  equal(late.waitingKeys, 3);
+  match(String(late.detail), /3 keys.*down: No route/);
+  const headers = { "content-type": "application/json" };
+  await h.send("POST", `${path}/wait`, { headers, body: JSON.stringify({ upTo: late.upTo }) });
+  deepEqual(requests[1], { upTo: 7 });
+  equal((await problem(await h.send("DELETE", path), 409, "refused")).reason, "backlog");
+  let job = await (await h.send("POST", `${path}/check`)).json();
+  while (job.state === "running") {
+    job = await (await h.send("GET", `/v1/admin/jobs/${job.id}`)).json();
+  }
+  equal(job.state, "failed");
+  match(job.reason, /3 keys/);
+});
+
+Deno.test("a link that falls behind during its removal is kept", async () => {
+  const h = linked({
+    list: listOf(west),
+    barrier: () => Promise.resolve({ upTo: 7, lagging: [] }),
+  });
+  const response = await h.send("DELETE", "/v1/admin/links/west");
+  equal((await problem(response, 409, "refused")).reason, "backlog");
 });
 
 Deno.test("a message of a peer needs a token, and may be large", async () => {
@@ -139,7 +178,9 @@ Deno.test("a message that is held takes no place of a client, and ends with a st
 });
 
 Deno.test("metrics of links are those of the reference", async () => {
-  const text = await (await linked({ list: listOf(west) }).send("GET", "/metrics")).text();
+  const text =
+    await (await linked({ list: listOf({ ...west, receivedUpTo: 1e15 }) }).send("GET", "/metrics"))
+      .text();
   const document = Deno.readTextFileSync(
     new URL("../../../../docs/reference/metrics.md", import.meta.url),
   );
@@ -171,14 +212,18 @@ Deno.test("the overview names links that stand still or are late", async () => {
       west,
       { ...west, name: "a", lagMicros: 61e6 },
       { ...west, name: "b", state: "paused", reason: "restored" },
-      { ...west, name: "c", state: "copying", lagMicros: 61e6 },
+      { ...west, name: "c", state: "copying", lagMicros: 61e6, isFirstCopy: true },
     ),
   });
   const { problems } = await (await h.send("GET", "/v1/overview")).json();
   deepEqual(
     (problems as Record<string, string>[]).filter(({ code }) => code.startsWith("link"))
       .map(({ code, detail }) => `${code}: ${detail}`),
-    ["link_stopped: The link to b is paused: restored", "link_late: The link to a is 61 s behind"],
+    [
+      "link_stopped: The link to b is paused: restored",
+      "link_late: The link to a is 61 s behind",
+      "link_first_copy: The first copy from c is incomplete (25 %), so no data is served",
+    ],
   );
 });
 
