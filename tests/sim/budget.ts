@@ -12,7 +12,7 @@ export const gateSeedCounts = { cluster: 24, switchover: 16 } as const;
 
 /** The percentage of a sweep's simulation time for each simulator. The kinds of dense and plural run divide theirs equally. */
 export const sweepPercentages = {
-  cluster: 40,
+  cluster: 38,
   switchover: 13,
   claims: 5,
   dense: 16,
@@ -22,6 +22,7 @@ export const sweepPercentages = {
   membership: 2,
   lone: 5,
   links: 4,
+  linkClaims: 2,
   tokens: 3,
 } as const;
 

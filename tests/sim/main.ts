@@ -23,6 +23,7 @@ const { values } = parseArgs({
     workload: { type: "boolean" },
     membership: { type: "boolean" },
     claims: { type: "boolean" },
+    "link-claims": { type: "boolean" },
     links: { type: "boolean" },
     tokens: { type: "boolean" },
     switchover: { type: "boolean" },

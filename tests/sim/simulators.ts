@@ -5,6 +5,7 @@
  */
 import { sweepPercentages } from "./budget.ts";
 import { simulateClaims } from "./claims/simulate_claims.ts";
+import { simulateLinkClaims } from "./claims/simulate_link_claims.ts";
 import type { ClusterReport } from "./cluster/cluster_report.ts";
 import { denseKinds } from "./cluster/dense/dense_kinds.ts";
 import { simulateDense } from "./cluster/dense/simulate_dense.ts";
@@ -92,6 +93,12 @@ export const simulators: readonly Simulator[] = [
     flags: ["--claims"],
     weight: sweepPercentages.claims,
     run: async (seed, tell) => ({ counts: await simulateClaims(seed, tell) }),
+  },
+  {
+    name: "link claims",
+    flags: ["--link-claims"],
+    weight: sweepPercentages.linkClaims,
+    run: (seed, tell) => simulateLinkClaims(seed, { tell }),
   },
   {
     name: "links",

@@ -17,8 +17,18 @@ import { drawPlan, type Plan } from "./plan.ts";
 import { type CommandResult, Terminal } from "./terminal.ts";
 import { Writers } from "./writers.ts";
 
-/** The claims that are checked. `becomes green` is the converse of `green`. */
-export type Claim = "green" | "becomes green" | "restorable" | "safe" | "fenced" | "complete";
+/** The claims that are checked. `becomes green` is the converse of `green`. `link_claims.ts` has those of links. */
+export type Claim =
+  | "green"
+  | "becomes green"
+  | "restorable"
+  | "safe"
+  | "fenced"
+  | "complete"
+  | "drained"
+  | "becomes drained"
+  | "received"
+  | "ready";
 
 /** The product has said something that is not true. */
 export class FalseClaimError extends Error {
