@@ -50,6 +50,7 @@ import { flushBacklog, isSpillDue, spill, spillOnce } from "./lsm/spill.ts";
 import type { WorkspaceTurn } from "./memtable/workspace.ts";
 import { type Horizons, indexSpace } from "./model/key_space.ts";
 import { type Lifecycle, repeated } from "./model/lifecycle.ts";
+import { treeOptions, type VacuumOptions } from "./model/options.ts";
 import type { ReadPolicy } from "./cache/read_policy.ts";
 import type { Memtables, WriteTally } from "./memtable/memtables.ts";
 import { dropsInside, hiddenThrough, hidesAll, isPassed } from "./mvcc/drops.ts";
@@ -847,6 +848,15 @@ export class Engine {
    */
   async surveyDead(): Promise<void> {
     if (await this.#compactor.review()) this.#compactionLane.wake();
+  }
+
+  /** Changes the options of VACUUM, starting with its next merge. */
+  setVacuumOptions(options: VacuumOptions): void {
+    const before = this.#tree.options;
+    const names = Object.keys(options) as (keyof VacuumOptions)[];
+    if (names.every((name) => options[name] === before[name])) return;
+    this.#tree.options = treeOptions({ ...before, ...options });
+    this.#compactionLane.wake();
   }
 
   /** Returns figures for metrics and status. @param wanted The horizons that a VACUUM would advance to first. */

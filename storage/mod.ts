@@ -151,7 +151,7 @@ export {
 } from "./mvcc/retention.ts";
 export type { SnapshotHolder } from "./mvcc/snapshot.ts";
 export * from "./mvcc/version_clock.ts";
-export { type TreeOptions, treeOptions } from "./model/options.ts";
+export { type TreeOptions, treeOptions, type VacuumOptions } from "./model/options.ts";
 export * from "./model/partition.ts";
 export type { ContentEntry, ContentRequest } from "./mvcc/range_content.ts";
 export { type RangeSize, sumOfSizes } from "./reads/range_size.ts";

@@ -14,6 +14,7 @@ import type { Host } from "./host.ts";
 import type { OpenNode } from "./open_node.ts";
 import { type AssembleOptions, isMainThread } from "./options.ts";
 import type { Peers } from "./peers.ts";
+import { followedConfig } from "./stored_settings.ts";
 
 interface ContextInputs {
   readonly host: Host;
@@ -49,7 +50,7 @@ export function appContext(
       nodeName: config.word("name"),
       nodeId: readIdentity(disk, dataDirectory)?.nodeId ?? 0,
     },
-    config: apiConfig(options, inputs),
+    config: followedConfig(apiConfig(options, inputs), node),
   };
 }
 
@@ -60,6 +61,8 @@ function nodeServices(options: AssembleOptions, inputs: ContextInputs): AppConte
   return {
     standby: node.standby,
     switchover: node.switchover,
+    settings: node.settings,
+    reclaimableBytes: (versions) => node.reclaimableBytes(versions),
     upgrade: node.upgrade,
     fencing: node.fencing,
     jobs: node.jobs,

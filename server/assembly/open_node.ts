@@ -10,6 +10,7 @@ import { readArchiveSettings } from "../config/archive_settings.ts";
 import { bootstrapChecks, replacedIds } from "../config/bootstrap_settings.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { memoryLimitOf } from "../config/memory_settings.ts";
+import { safestNames } from "../config/stored_fields.ts";
 import { HttpLinkCaller } from "../link_caller.ts";
 import { Node } from "../node/lifecycle.ts";
 import type { OwnSettingsSource } from "../node/mod.ts";
@@ -123,6 +124,7 @@ function nodeConfig(
     replacedIds: replacedIds(config),
     hasRootToken: credentials.tokens.length > 0,
     ownSettings,
+    safestSettings: safestNames,
     isExplicit: (setting) => config.source(setting) !== "default",
     hasEtcdPort: options.etcdUrl !== undefined,
     cluster: clusterConfig(options, peers, archives),

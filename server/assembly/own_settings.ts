@@ -13,6 +13,7 @@ import { ConfigError, refuse, type ServerConfig } from "../config/config.ts";
 import { equalFields } from "../config/equal_settings.ts";
 import { type ConfigField, flagOf } from "../config/field.ts";
 import { readKeyFile } from "../config/key_file.ts";
+import { memoryLimitOf } from "../config/memory_settings.ts";
 import type { SettingName } from "../config/settings.ts";
 import { withoutSecrets } from "../config/values.ts";
 import { storedMetaState } from "../node/lifecycle.ts";
@@ -65,12 +66,14 @@ export function openOwnConfiguration(
   return { rootTokens, settings };
 }
 
-/** Returns the node's own values of the settings that the cluster can store. */
-export function storedSettingsOf({ settings }: ServerConfig): OwnSettings {
-  return Object.fromEntries(settings.flatMap(({ field, value, source }) => {
+/** Returns the node's own values of the settings that the cluster can store, and the memory that they must fit. */
+export function storedSettingsOf(config: ServerConfig): OwnSettings {
+  const memoryLimit = memoryLimitOf(config);
+  const values = Object.fromEntries(config.settings.flatMap(({ field, value, source }) => {
     const hasOpinion = value !== undefined && !(field.isBackupPolicy && source === "default");
     return field.scope === "stored" && hasOpinion ? [[field.name, value]] : [];
   }));
+  return { ...values, ...Number.isFinite(memoryLimit) && { memoryLimit } };
 }
 
 /** Returns the values of the settings that must be equal, except for secrets. An unset one is `false`. */

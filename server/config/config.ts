@@ -345,7 +345,8 @@ function hasTls(sources: ConfigSources, file: Readonly<Record<string, unknown>>)
   );
 }
 
-function hintOf(field: ConfigField, text: string): string {
+/** Returns the end of the error message for an invalid value, or "". */
+export function hintOf(field: ConfigField, text: string): string {
   if (text === "" && isProtective(field)) {
     return "; an empty value may be a mistake, so unset it to get the default";
   }
@@ -383,7 +384,8 @@ function shownValue(field: ConfigField, raw: unknown): string {
   return field.isSecret ? "this value" : oneLine(JSON.stringify(raw) ?? String(raw));
 }
 
-function describe(field: ConfigField): string {
+/** Returns the valid values of a field, for an error message. */
+export function describe(field: ConfigField): string {
   switch (field.kind) {
     case "duration":
       return `a duration such as 500ms, 10min or 7d, ${formatBounds(field)}`;
@@ -400,7 +402,8 @@ function describe(field: ConfigField): string {
   }
 }
 
-function parseValue(field: ConfigField, raw: unknown): ConfigValue | undefined {
+/** Parses a value from any source. Returns undefined if it is invalid. */
+export function parseValue(field: ConfigField, raw: unknown): ConfigValue | undefined {
   if (field.kind === "switch") return parseSwitch(raw);
   if (field.kind === "integer" || field.kind === "duration" || field.kind === "size") {
     const value = parseNumber(field, raw);

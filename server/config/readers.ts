@@ -3,10 +3,12 @@
  *
  * @module
  */
+import type { StoredSettings } from "../node/mod.ts";
 import type { None } from "../wire/type_checks.ts";
 import type { ServerConfig } from "./config.ts";
 import { configFields, type DeclaredField } from "./fields.ts";
 import type { SettingName, SettingValue } from "./settings.ts";
+import { type StoredFieldName, storedFields } from "./stored_fields.ts";
 
 /** The options in `context.config` that take their type, default and value from a setting. */
 export const apiSettings = {
@@ -135,6 +137,10 @@ export type Unread<Field extends { readonly name: string }> = Exclude<
 
 type _EverySettingHasAReader = None<Unread<DeclaredField>>;
 
+// The meta state has a field for each stored setting, and no other.
+type _EveryStoredSettingHasAField = None<Exclude<StoredFieldName, keyof StoredSettings>>;
+type _EveryStoredFieldIsDeclared = None<Exclude<keyof StoredSettings, StoredFieldName>>;
+
 /** The values of {@linkcode apiSettings}. */
 export type ApiSettings = {
   readonly [Option in keyof typeof apiSettings]: SettingValue<typeof apiSettings[Option]>;
@@ -149,3 +155,8 @@ export function readApiSettings(config?: ServerConfig): ApiSettings {
     Object.entries(apiSettings).map(([option, name]) => [option, values.get(name)]),
   ) as ApiSettings;
 }
+
+/** The options whose settings the cluster can store. They change while a node runs: read them at each use. */
+export const storedOptions: readonly (keyof ApiSettings)[] = (
+  Object.keys(apiSettings) as (keyof ApiSettings)[]
+).filter((option) => storedFields.some(({ name }) => name === apiSettings[option]));

@@ -50,6 +50,7 @@ export { default as "parts/queues.js" } from "./parts/queues.js" with { type: "t
 export { default as "parts/requests.js" } from "./parts/requests.js" with { type: "text" };
 export { default as "parts/ring.js" } from "./parts/ring.js" with { type: "text" };
 export { default as "parts/series.js" } from "./parts/series.js" with { type: "text" };
+export { default as "parts/settings.js" } from "./parts/settings.js" with { type: "text" };
 export { default as "parts/table.js" } from "./parts/table.js" with { type: "text" };
 export { default as "parts/time_slider.js" } from "./parts/time_slider.js" with { type: "text" };
 export { default as "parts/value_view.js" } from "./parts/value_view.js" with { type: "text" };

@@ -94,11 +94,18 @@ export class PassedRequests {
   #lastId = 0;
 
   constructor(config: PassedRequestsConfig) {
-    const { context: { peers, clock, config: { streamIdleMs } }, timeouts } = config;
+    const { context: { peers, clock, config: options }, timeouts } = config;
     this.#config = config;
     this.#peers = peers;
     // Streams end by themselves after the idle time, and their last words are still to be read.
-    this.#bodies = new PassedBodies({ peers, clock, timeouts, idleMs: 2 * streamIdleMs });
+    this.#bodies = new PassedBodies({
+      peers,
+      clock,
+      timeouts,
+      get idleMs() {
+        return 2 * options.streamIdleMs;
+      },
+    });
     peers.handle(kind, (source, message) => this.#answer(source, message));
     peers.handle(cancelKind, (source, id) => {
       this.#running.get(source)?.get(Number(decoder.decode(id)))?.abort();
@@ -257,6 +264,8 @@ export class PassedRequests {
     if (!this.#peers.isConnected(source)) cancelled.abort();
     const response = await Promise.try(() => this.#config.answer(request))
       .finally(() => running.delete(requestId));
+    // A request that is refused for its size leaves its body unread.
+    if (bodyId !== 0 && request.body?.locked === false) request.body.cancel().catch(() => {});
     const { status } = response;
     const answerHeaders = passedHeaders(response.headers);
     const sizeBytes = response.headers.get("content-length");

@@ -27,7 +27,9 @@ import { type Definition, States, type StatesConfig } from "./states.ts";
 import { Sweep } from "./sweep.ts";
 
 /** Dependencies of {@linkcode Work}. */
-export interface WorkConfig extends StatesConfig, HoldLimits, TagsConfig, ElectionSetting {
+export interface WorkConfig extends StatesConfig, TagsConfig, ElectionSetting {
+  /** Returns the current limits, which may be `Infinity`. */
+  limits(): HoldLimits;
   readonly database: Pick<Database, "run" | "catalog" | "scan">;
   readonly holds: LinkHolds;
   readonly caller: LinkCaller;
@@ -258,7 +260,7 @@ export class Work {
         { name, position: heldAt, isCopy: state === "copying", isRunning: state === "running" }
       ));
     const before = this.#letGo;
-    this.#letGo = await this.config.holds.keep(wanted, { ...this.config, ...states.soon });
+    this.#letGo = await this.config.holds.keep(wanted, { ...this.config.limits(), ...states.soon });
     for (const [name, why] of this.#letGo) {
       if (before.has(name)) continue;
       this.#shared.tell(

@@ -10,7 +10,6 @@ import type { Repair } from "../../sharding/shard/model/repair_retry.ts";
 import { StorageError } from "../../storage/mod.ts";
 import type { NodeConfig } from "./node_config.ts";
 import type { NodeParts } from "./node_parts.ts";
-import { nodeOptions } from "./options.ts";
 
 /** Limits that change with the memory limit while the node runs. */
 export interface DatabaseLimits {
@@ -23,7 +22,7 @@ export function openClientDatabase(
   parts: NodeParts,
   limits: DatabaseLimits,
 ): LocalDatabase {
-  const { router, serving } = parts;
+  const { router, serving, settings } = parts;
   const database = new LocalDatabase({
     replica: router.replica,
     serving,
@@ -31,9 +30,13 @@ export function openClientDatabase(
     gate: serving.reads,
     clock: parts.clock,
     get resultSizeBytesMax() {
-      return limits.resultSizeBytesMax;
+      const { resultSizeBytesMax: limit } = limits;
+      // The limit already allows for the largest value by this node's own setting.
+      return limit && Math.max(limit, settings.stored.valueSizeMax ?? 0);
     },
-    valueSizeBytesMax: nodeOptions(config.options).valueSizeBytesMax,
+    get valueSizeBytesMax() {
+      return settings.options.valueSizeBytesMax;
+    },
     nodeName: config.nodeName,
     mark: parts.mark,
     hasEtcdPort: () =>

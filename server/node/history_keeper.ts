@@ -6,14 +6,18 @@
  * compaction, and when the history takes too much space. It starts at 0 and is not stored: watermarks never fall, so
  * a restart or a new leader can only delay VACUUM. Retention rules have their own horizons, which it does not limit.
  *
+ * While a member's retention is unknown, it keeps all history in the same way, as far as the disk allows.
+ *
  * @module
  */
 import type { Database } from "../../sharding/shard/api/database.ts";
 import { dropCountMax } from "../../sharding/shard/model/declarations.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
-import { JobTracker, PeriodicTask, Slices } from "../../storage/env/mod.ts";
+import { JobTracker, PeriodicTask, type RunResult, Slices } from "../../storage/env/mod.ts";
 import { standingDrops, StorageError } from "../../storage/mod.ts";
 import { compactedRevisionIn, compactionKey } from "./compaction_record.ts";
+import type { EffectiveSettings } from "./effective_settings.ts";
+import { budgetOf } from "./kept_history.ts";
 import type { NodeConfig } from "./node_config.ts";
 import type { NodeParts } from "./node_parts.ts";
 import type { NodeOptions } from "./options.ts";
@@ -23,7 +27,8 @@ export interface HistoryKeeperConfig
   extends Pick<NodeConfig, "clock" | "logger" | "disk" | "dataDirectory"> {
   readonly parts: Pick<NodeParts, "shards" | "history">;
   readonly database: Pick<Database, "get" | "versionNow">;
-  readonly options: NodeOptions;
+  readonly settings: EffectiveSettings;
+  readonly options: Pick<NodeOptions, "dataThreadCount">;
   isDiskFull(): boolean;
 }
 
@@ -44,10 +49,13 @@ export class HistoryKeeper extends PeriodicTask {
   #loggedAtMs = -Infinity;
 
   constructor(config: HistoryKeeperConfig) {
-    const { clock, options } = config;
-    super({ clock, periodMs: options.upkeepMs, run: () => this.#run() });
+    const { clock, settings } = config;
+    super({ clock, periodMs: () => settings.options.upkeepMs, run: () => this.#run() });
     this.#config = config;
-    if (options.historySizeBytesMax > 0) this.start();
+    settings.observe(() => {
+      if (budgetOf(settings.options) > 0) this.start();
+    });
+    settings.onChange(["upkeepMs"], () => this.startNow());
   }
 
   /** Leaves the history before a version to the retention period. */
@@ -60,13 +68,19 @@ export class HistoryKeeper extends PeriodicTask {
     logger.log("info", "etcd_history_released", { reason, version });
   }
 
-  async #run(): Promise<void> {
-    const { parts, database, options } = this.#config;
+  /** Estimates the bytes in tables that VACUUM could free if the watermark rose from one version to another. */
+  reclaimableBytes(versions: readonly [number, number]): Promise<number> {
+    return this.#bytesBetween(versions, new Slices(this.#config.clock));
+  }
+
+  async #run(): Promise<RunResult> {
+    const { parts, database, settings: { options } } = this.#config;
+    if (budgetOf(options) === 0) return "idle";
     const expired = database.versionNow - Math.floor(options.retentionMs * 1_000);
     this.job.advance();
     try {
       if (parts.shards.length > 0 && parts.history.version < expired) {
-        await this.#followCompaction();
+        if (options.isHistoryLimitKnown) await this.#followCompaction();
         if (!this.isStopped) await this.#trim(expired);
       }
       this.job.succeed();
@@ -85,6 +99,7 @@ export class HistoryKeeper extends PeriodicTask {
       });
       // The HTTP API can write any number there.
       const revision = Math.min(compactedRevisionIn(value), value?.version ?? 0);
+      if (history.isLimitUnknown) return;
       // A watch may start at the revision itself.
       history.version = Math.max(history.version, revision - 1);
     } catch (error) {
@@ -95,7 +110,8 @@ export class HistoryKeeper extends PeriodicTask {
 
   /** @param expired The end of the history: later versions are within the retention period. */
   async #trim(expired: number): Promise<void> {
-    const { parts: { shards, history }, options, disk, dataDirectory, clock } = this.#config;
+    const { parts: { shards, history }, settings, options, disk, dataDirectory, clock } =
+      this.#config;
     const followers = shards.flatMap(({ group }) => group.followers())
       .filter(({ heardAtMs }) => clock.monotonicMs() - heardAtMs < silentMsMax);
     const isDiskFull = this.#config.isDiskFull() ||
@@ -106,7 +122,7 @@ export class HistoryKeeper extends PeriodicTask {
       return this.release(expired, "drops");
     }
     const freeBytes = (disk.freeSpaceBytes(dataDirectory) ?? Infinity) / options.dataThreadCount;
-    const budgetBytes = Math.min(options.historySizeBytesMax, freeSpaceFraction * freeBytes);
+    const budgetBytes = Math.min(budgetOf(settings.options), freeSpaceFraction * freeBytes);
     const slices = new Slices(clock);
     let [low, high] = [history.version, expired];
     if (await this.#bytesBetween([low, expired], slices) <= budgetBytes) return;
@@ -119,7 +135,6 @@ export class HistoryKeeper extends PeriodicTask {
     if (!this.isStopped) this.release(high, "budget");
   }
 
-  /** Estimates the bytes in tables that VACUUM could free if the watermark rose from one version to another. */
   async #bytesBetween(versions: readonly [number, number], slices: Slices): Promise<number> {
     let sizeBytes = 0;
     for (const { engine } of this.#config.parts.shards) {

@@ -50,10 +50,14 @@ export function buildLinks(env: Environment, inputs: LinkInputs): LinkService {
   const { reads, holds } = buildLinkData(env, inputs, closing.signal);
   const local = () => router.isPlaced ? router.placed.shards[0]?.local : parts.shards.at(0);
   const telling = new Set<Promise<unknown>>();
+  const { caller, logSizeBytesMax, awayMs } = config ?? linksConfigDefault;
   const links = new Links({
-    ...linksConfigDefault,
+    caller,
     hasCaller: config !== undefined,
-    ...config,
+    limits: () => ({
+      logSizeBytesMax: parts.settings.backlogLimit("linkLogMax", logSizeBytesMax),
+      awayMs: parts.settings.backlogLimit("linkRetention", awayMs),
+    }),
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     tokens: new LinkTokens(parts),
     mark: parts.mark,

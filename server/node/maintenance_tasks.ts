@@ -40,9 +40,18 @@ export class MaintenanceTasks {
     const { parts, database } = this.#inputs;
     const catalog = (): Catalog | undefined => catalogToMaintain(parts);
 
-    const everyMs = options.upkeepMs;
-    const partitions = new PartitionKeeper({ database, clock, logger, everyMs, catalog });
+    const { settings } = parts;
+    const partitions = new PartitionKeeper({
+      database,
+      clock,
+      logger,
+      catalog,
+      get everyMs() {
+        return settings.options.upkeepMs;
+      },
+    });
     onStop.defer(() => partitions.stop());
+    onStop.defer(settings.onChange(["upkeepMs"], () => partitions.startNow()));
 
     const history = new HistoryKeeper({
       clock,
@@ -51,6 +60,7 @@ export class MaintenanceTasks {
       dataDirectory,
       parts,
       database,
+      settings,
       options,
       isDiskFull: () => diskShortage(parts) !== undefined,
     });
@@ -78,6 +88,11 @@ export class MaintenanceTasks {
   /** Returns the state of the tasks, for the job monitor. */
   jobs(): Iterable<JobSample> {
     return this.#jobs();
+  }
+
+  /** Estimates the bytes that VACUUM could free if the oldest readable version rose from one to another. */
+  async reclaimableBytes(versions: readonly [number, number]): Promise<number> {
+    return await this.#history?.reclaimableBytes(versions) ?? 0;
   }
 
   /** Releases the history that is kept for etcd beyond the retention period, because a quota needs the space. */

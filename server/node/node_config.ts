@@ -71,6 +71,8 @@ export interface NodeConfig extends StoresConfig {
   readonly hasRootToken?: boolean;
   /** The values that this node reports to its cluster. An additional data thread reports nothing. */
   readonly ownSettings?: OwnSettingsSource;
+  /** The stored settings that take the largest of the members' own values. */
+  readonly safestSettings?: readonly string[];
   /** The archive that a new cluster is to follow. */
   readonly follow?: FollowedArchive;
   /** Tells whether the operator has set a setting, as opposed to its default. */

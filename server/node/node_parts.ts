@@ -15,6 +15,7 @@ import type { Fencing } from "../backup/fencing/fencing.ts";
 import type { PromotionReadiness } from "../backup/readiness.ts";
 import type { Standby } from "../backup/standby/standby.ts";
 import type { ClusterControl } from "./admin/control.ts";
+import type { EffectiveSettings } from "./effective_settings.ts";
 import type { OffsetRecorder } from "./offset_recorder.ts";
 import type { NodeServingGate } from "./serving_gate.ts";
 import type { ShardParts } from "./shard.ts";
@@ -22,6 +23,7 @@ import type { StatisticsSources } from "./statistics.ts";
 
 /** Everything below the database of a node. `startup/start_node.ts` collects it. */
 export interface NodeParts extends StatisticsSources {
+  readonly settings: EffectiveSettings;
   readonly history: KeptHistory;
   readonly trash: Trash;
   readonly control: ClusterControl;

@@ -37,6 +37,7 @@ import type { Sampler } from "../../sharding/shard/maintenance/sampler.ts";
 import { Upkeep } from "../../sharding/shard/maintenance/upkeep.ts";
 import type { WatchHub } from "../../sharding/shard/watch/hub.ts";
 import { ContentExchange } from "./content_exchange.ts";
+import type { EffectiveSettings } from "./effective_settings.ts";
 import type { NodeOptions } from "./options.ts";
 import { Repair } from "./repair.ts";
 import { ExpiryMeter } from "../../sharding/shard/replica/expiry_meter.ts";
@@ -78,6 +79,7 @@ export interface ShardConfig {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: NodeOptions;
+  readonly settings: Pick<EffectiveSettings, "options" | "onChange">;
   readonly partition: PartitionKeyRule;
   /** Shards on this node. */
   readonly shardCount: number;
@@ -282,7 +284,7 @@ function openUpkeep(
     & ShardGroup
     & Pick<ShardParts, "gate" | "repair" | "expiry" | "leases">
     & { readonly builder: IndexBuilder },
-  { watches, clock, logger, options, oracle, opened, onFilled, sampler, holdsData }: ShardConfig,
+  { watches, clock, logger, settings, oracle, opened, onFilled, sampler, holdsData }: ShardConfig,
 ): Upkeep {
   const upkeep = new Upkeep({
     replica,
@@ -290,7 +292,9 @@ function openUpkeep(
     group,
     clock,
     logger,
-    upkeepMs: options.upkeepMs,
+    get upkeepMs() {
+      return settings.options.upkeepMs;
+    },
     surveyDead: () => void engine.surveyDead(),
     // The other shards wait for this one before they forget what all have settled.
     isWatched: () =>
@@ -305,6 +309,7 @@ function openUpkeep(
       ),
   });
   opened.defer(() => upkeep.stop());
+  opened.defer(settings.onChange(["upkeepMs"], () => upkeep.checkNow()));
   replica.observe({
     get wantsChanges() {
       return watches.isWatched;

@@ -48,6 +48,8 @@ import { heldShards, type NodeIdentity } from "../../sharding/cluster/directory/
 import { dataGroupId, idsOf, type ShardRecord } from "../../sharding/cluster/state/shards_state.ts";
 import { hashCount } from "../../sharding/shard/model/shard_map.ts";
 import type { FileGuard } from "./files/file_guard.ts";
+import type { EffectiveSettings } from "./effective_settings.ts";
+import { keptHistory } from "./kept_history.ts";
 import type { NodeOptions } from "./options.ts";
 import type { ShardGroup, ShardTree } from "./shard.ts";
 import { Replica } from "../../sharding/shard/replica/replica.ts";
@@ -114,7 +116,8 @@ const openingCountMax = 32;
 /** Opens log and trees. @throws {ConsensusError} `corruption`. @throws {StorageError} */
 export async function openStores(
   config: StoresConfig,
-  { options, opened, time, newestSegment: newest, identity }: Setting & {
+  { options, opened, time, newestSegment: newest, identity, settings }: Setting & {
+    readonly settings: EffectiveSettings;
     readonly time: ClusterTime;
     readonly newestSegment: NewestSegment;
     readonly identity: NodeIdentity;
@@ -189,7 +192,12 @@ export async function openStores(
   const oracle = new Oracle({ clock, time, newestVersion: () => newestVersion });
   opened.defer(() => oracle.stop());
   const archived = new ArchivePositions();
-  const history = { version: options.historySizeBytesMax > 0 ? 0 : Infinity };
+  const history = keptHistory(settings);
+  const followVacuumOptions = (engine: Engine): void => {
+    const { isAutovacuumOn, autovacuumDeadRatio, vacuumIoBytesPerSecond } = settings.options;
+    engine.setVacuumOptions({ isAutovacuumOn, autovacuumDeadRatio, vacuumIoBytesPerSecond });
+  };
+  opened.defer(settings.observe(() => open.forEach(({ engine }) => followVacuumOptions(engine))));
   const openTree = async (record: ShardRecord, isServing = false): Promise<ShardTree> => {
     const { groupId } = record;
     const engine = await Engine.open({
@@ -212,11 +220,14 @@ export async function openStores(
     const versions = isTarget || (identity.shardCount > 1 && identity.role !== "router")
       ? new GivenVersions(oracle, time, settled)
       : new VersionClock(time);
-    const { retentionMs } = options;
+    followVacuumOptions(engine);
     const replica = new Replica({
       engine,
       versions,
-      retentionMs,
+      get retentionMs() {
+        return settings.options.retentionMs;
+      },
+      unconfirmedMs: () => settings.unconfirmedMs(),
       archived,
       history,
       isTarget,

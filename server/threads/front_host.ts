@@ -30,6 +30,7 @@ import { answerRequests } from "./front_requests.ts";
 import type { Port } from "../channels/port.ts";
 import type { ServedDatabase } from "./served_database.ts";
 import type { AccessToken } from "../config/credentials.ts";
+import { storedOptions } from "../config/readers.ts";
 
 /** All that a front gets at its start, beside its ports. Plain data. */
 export interface FrontSetup {
@@ -56,6 +57,8 @@ export interface NodeState {
   readonly isSole: boolean;
   readonly resharding: ClusterAdmin["resharding"];
   readonly isClosing: boolean;
+  /** The effective values of stored settings. */
+  readonly settings: Partial<AppConfig>;
 }
 
 /** A note with the time, and with what has changed. */
@@ -203,6 +206,7 @@ export class FrontHost implements FrontsView {
       isSole: this.#config.server.isSole,
       resharding: cluster.resharding,
       isClosing: closing.aborted,
+      settings: this.#settings(),
     };
     const news = Object.entries(state)
       .filter(([name, value]) => value !== this.#told[name as keyof NodeState]);
@@ -248,6 +252,15 @@ export class FrontHost implements FrontsView {
       .map(async (port) => answers.push(await port.call<Answer>(name)));
     await withTimeLimit(Promise.allSettled(asked), { clock, limitMs: askMsMax });
     return answers;
+  }
+
+  /** Returns the object of the last note, unless a value has changed. */
+  #settings(): NodeState["settings"] {
+    const { config } = this.#config.server.context;
+    const told = this.#told.settings;
+    const isSame = storedOptions.every((option) => told?.[option] === config[option]);
+    if (told !== undefined && isSame) return told;
+    return Object.fromEntries(storedOptions.map((option) => [option, config[option]]));
   }
 
   #time() {

@@ -45,8 +45,7 @@ export async function changeAccess(
   change: AccessChange,
   options: { readonly deadlineMs: number },
 ): Promise<AdminOutcome> {
-  const { machine, calls, channel, clock, identity, metaGroup: group } = parts;
-  const { access } = machine.state;
+  const { access } = parts.machine.state;
   const isFirst = change.step === "create" && access?.isClosed !== true;
   // The first token turns authentication on, which a member that is down would not know when it returns.
   const missing = isFirst ? unreachableMember(parts) : undefined;
@@ -55,8 +54,18 @@ export async function changeAccess(
   }
   const outcome = await proposeMeta(parts, { kind: "access", change }, options);
   if (!outcome.isDone || !isOfSecrets(change)) return outcome;
+  await awaitMembers(parts, { ...options, waitMsMax: isFirst ? Infinity : spreadMsMax });
+  return outcome;
+}
+
+/** On the meta leader: waits until the connected members have applied as much as this node. */
+export async function awaitMembers(
+  parts: ClusterParts,
+  options: { readonly deadlineMs: number; readonly waitMsMax?: number },
+): Promise<void> {
+  const { machine, calls, channel, clock, identity, metaGroup: group } = parts;
   const nowMs = clock.monotonicMs();
-  const waitMs = Math.min((options.deadlineMs - nowMs) / 2, isFirst ? Infinity : spreadMsMax);
+  const waitMs = Math.min((options.deadlineMs - nowMs) / 2, options.waitMsMax ?? spreadMsMax);
   const call = { kind: keepKind, group, question: machine.appliedIndex };
   await Promise.all(machine.state.members.map(({ nodeId }) => {
     if (nodeId === identity.nodeId) return keepClosed(parts);
@@ -64,7 +73,6 @@ export async function changeAccess(
     // It gets the change from the log later.
     return calls.atNode(nodeId, call, { deadlineMs: nowMs + waitMs }).catch(() => {});
   }));
-  return outcome;
 }
 
 /** Writes down that the cluster is closed. After a failure, `PeerBook` repeats the flush. */

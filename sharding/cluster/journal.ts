@@ -101,6 +101,7 @@ export class ClusterJournal {
         group: groupId === 0 ? undefined : groupTitle(groupId, identity),
         term: term === 0 ? undefined : term,
         reason,
+        ...event.details?.author && { author: event.details.author },
       });
     }
   }

@@ -76,5 +76,7 @@ function lastOrderIn(events: readonly ClusterEvent[]): ClusterEvent | undefined 
 }
 
 function setsLayout(event: ClusterEvent): boolean {
-  return event.kind === "settings" && detailsOf(event).settings?.leaderLayout !== undefined;
+  if (event.kind !== "settings") return false;
+  const { settings, reset = [] } = detailsOf(event);
+  return settings?.leaderLayout !== undefined || reset.includes("leaderLayout");
 }

@@ -27,7 +27,7 @@ import type { PlacedShard } from "./placed_shard.ts";
 /** Dependencies of {@linkcode PlacedHolds}. */
 export interface PlacedHoldsConfig {
   readonly clock: Clock;
-  readonly retentionMicros: number;
+  retentionMicros(): number;
   readonly archived: ArchivedLog;
   /** Returns the shards that may have keys of a range. */
   shardsOf(
@@ -85,7 +85,7 @@ export class PlacedHolds implements ReplicaView {
   }
 
   get retentionMicros(): number {
-    return this.#config.retentionMicros;
+    return this.#config.retentionMicros();
   }
 
   get horizons(): Horizons {

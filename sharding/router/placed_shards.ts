@@ -49,7 +49,7 @@ export interface PlacedShardsConfig
   /** The time of the cluster. */
   readonly time: Pick<Clock, "wallMicros">;
   readonly logger: Logger;
-  readonly retentionMicros: number;
+  retentionMicros(): number;
   readonly archived: ArchivedLog;
   /** Returns the bytes written to the log of this node since its start, without the copies of splits and merges. */
   writtenBytes(): number;

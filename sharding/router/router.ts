@@ -54,6 +54,7 @@ export interface RouterConfig
   readonly random: Random;
   readonly electionTimeoutMs?: number;
   readonly watchOptions: Partial<WatchOptions>;
+  readonly watchLagMsMax: () => number;
 }
 
 /** How this node reaches one shard. */
@@ -290,6 +291,7 @@ export class Router {
       },
       clock,
       options: watchOptions,
+      lagMsMax: this.#config.watchLagMsMax,
       probes: { shardsOf: (scope) => this.#shardsToProbe(scope), onFatal, electionTimeoutMs },
       refusal: () => layout().watchRefusal(),
       onLive: () => layout().onWatchLive?.(),

@@ -23,6 +23,7 @@ export function holdersOf(
   const { closedVersion, retentionMicros, watermark, holders, archives } = replica;
   const expired = Math.max(watermark, closedVersion - retentionMicros);
   const retained = Math.max(watermark, Math.min(expired, history?.version ?? Infinity));
+  const reason = history?.isLimitUnknown ? "unreported settings" : "etcd history";
   const snapshots = holders.map((holder): Holder => ({
     id: String(holder.id),
     kind: holder.kind as SnapshotHolder["kind"],
@@ -50,7 +51,7 @@ export function holdersOf(
     {
       id: retentionId,
       kind: "retention",
-      owner: retained < expired ? "etcd history" : "",
+      owner: retained < expired ? reason : "",
       version: retained,
       ageMs: undefined,
       isHoldingBack: oldest === retained,

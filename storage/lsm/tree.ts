@@ -31,6 +31,8 @@ export interface EngineConfig extends TreeFilesConfig {
 
 /** One tree. */
 export interface Tree extends EngineConfig {
+  /** Replaced by `Engine.setVacuumOptions`. */
+  options: TreeOptions;
   readonly readPolicy: ReadPolicy;
   readonly files: TreeFiles;
   readonly memtables: Memtables;

@@ -53,6 +53,12 @@ export interface TreeOptions {
 /** Upper bound of `memtableSizeBytesMax`. */
 export const memtableSizeBytesCeiling: number = 1_024 * mebibyte;
 
+/** The options that may change while a tree is open. */
+export type VacuumOptions = Pick<
+  TreeOptions,
+  "isAutovacuumOn" | "autovacuumDeadRatio" | "vacuumIoBytesPerSecond"
+>;
+
 /** Bounds of `autovacuumDeadRatio`. */
 export const autovacuumDeadRatioBounds = [0.01, 1] as const;
 

@@ -109,16 +109,23 @@ function settings(): string[] {
     "`ankylo serve` reads each setting from a flag, an environment variable or a field of the JSON " +
     "`--config` file, in that order of precedence. `--print-config` shows the effective values " +
     "and their sources. See [input formats](input.md) for durations, sizes, addresses and files.",
+    "The [scope](cluster-settings.md) says whether a setting is local to a node, must be equal on " +
+    "all nodes, or can be stored in the cluster with `ankylo cluster-settings`.",
     ...Object.entries(configGroups).flatMap((
       [group, fields],
     ) => [
       `## ${group}`,
       table(
-        ["Flag, variable and field", "Default", "Values", "Description"],
+        ["Flag, variable and field", "Scope", "Default", "Values", "Description"],
         fields.map(settingRow),
       ),
     ]),
   ];
+}
+
+function scopeText({ scope, safest, isBackupPolicy }: ConfigField): string {
+  const place = isBackupPolicy ? "stored in the [backup policy](backup-policy.md)" : scope;
+  return safest === undefined ? place : `${place}, or else the members' ${safest}`;
 }
 
 function settingRow(field: ConfigField): string[] {
@@ -127,6 +134,7 @@ function settingRow(field: ConfigField): string[] {
     : prose(formatBounds(field));
   return [
     [flagOf(field), environmentNameOf(field), field.name].map(code).join("<br>"),
+    scopeText(field),
     field.default === undefined ? "" : code(formatValue(field, field.default)),
     field.isList ? `${values}; repeatable` : values,
     prose(field.description),

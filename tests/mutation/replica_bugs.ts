@@ -14,8 +14,8 @@ export const replicaBugs: readonly PlantedBug[] = [
   {
     name: "the watermark passes the version that an idle shard has just returned",
     file: source("replica/horizon_drawing"),
-    find: "this.idleSpans.floor(base - this.retentionMicros)",
-    replace: "base - this.retentionMicros",
+    find: "this.idleSpans.floor(Math.max(0, base - retentionMicros - unconfirmedMicros))",
+    replace: "Math.max(0, base - retentionMicros - unconfirmedMicros)",
     tests: twin("replica/idle_spans"),
   },
   {

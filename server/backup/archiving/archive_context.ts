@@ -89,6 +89,15 @@ export interface ClusterNode extends HostedFolder, Pick<ArchivedData, "replica">
   };
 }
 
+/** The effective settings of a node, as far as archiving needs them (`server/node/effective_settings.ts`). */
+export interface ArchivingSettings {
+  readonly historyLimits: PolicyHandover["historyLimits"];
+  readonly options: { readonly archiveEveryMs: number | undefined };
+  onChange(names: readonly "archiveEveryMs"[], changed: () => void): () => void;
+  backlogLimit(name: "archiveBacklog", own: number): number;
+  candidates(name: "backupKeep" | "backupKeepFull"): readonly unknown[];
+}
+
 /** The parts of a node that its archivers and fencing use. */
 export interface ArchivingNode extends ClusterNode, ArchivedData {
   /** The archives of `--archive`. */
@@ -105,7 +114,7 @@ export interface ArchivingNode extends ClusterNode, ArchivedData {
   /** Segments are held in memory, so a small node limits the size of new and of consolidated ones. */
   readonly segmentSizeBytesMax: number;
   readonly consolidatedSizeBytesMax: number;
-  readonly historyLimits: PolicyHandover["historyLimits"];
+  readonly settings: ArchivingSettings;
   /** Returns the bytes written to the Raft log since the node started, without the copies of splits and merges. */
   writtenBytes(): number;
   /** Returns the leaders of all shards, wherever they are. */

@@ -20,9 +20,11 @@ import { eventOf } from "../archive_event.ts";
 import { encryptionQuery } from "../bucket_encryption.ts";
 import type { ArchiveClaim } from "./archive_claim.ts";
 import type { ArchiveTarget, ArchivingNode } from "./archive_context.ts";
+import { withSafestFlags } from "./safest_flags.ts";
 import type { BackupSchedule, NextTime } from "./schedule.ts";
 import {
   keepsLess,
+  type NodePolicy,
   type PolicyChange,
   policyFieldNames,
   policyFields,
@@ -86,7 +88,7 @@ export class ArchivePolicy {
 
   /** What this archive's configuration snapshots tell a successor. */
   get handover(): PolicyHandover {
-    const { machine: { state }, historyLimits } = this.#node;
+    const { machine: { state }, settings: { historyLimits } } = this.#node;
     const own = this.#claim.state;
     const others = state.archives.filter(({ target }) => target !== own.target)
       .sort((left, right) => left.target < right.target ? -1 : 1);
@@ -138,7 +140,7 @@ export class ArchivePolicy {
 
   /** Returns the policy in effect, or the one that a change would lead to. */
   view(change: PolicyChange = noChange): PolicyView {
-    const policy = { ...this.#archive, ...this.#resolve(change) };
+    const policy = { ...this.#nodePolicy(change), ...this.#resolve(change) };
     const sources = policyFields.map((field) => [field, sourceOf(field, policy)]);
     return { values: policy.inEffect, sources: Object.fromEntries(sources) };
   }
@@ -154,7 +156,12 @@ export class ArchivePolicy {
   }
 
   #resolve(change: PolicyChange): StoredPolicy {
-    return resolvePolicy(withChange(this.#policy, change), this.#archive);
+    return resolvePolicy(withChange(this.#policy, change), this.#nodePolicy(change));
+  }
+
+  #nodePolicy(change: PolicyChange): NodePolicy {
+    const inherited = withChange(this.#policy, change);
+    return withSafestFlags(this.#archive, { inherited, settings: this.#node.settings });
   }
 
   async #commit(policy: StoredPolicy): Promise<void> {

@@ -200,6 +200,14 @@ export class Archiver {
     const context = this.#contextOf(claim);
     const shipping: LogShipping = new LogShipping({
       ...this.#config,
+      archive: {
+        get everyMs() {
+          return node.settings.options.archiveEveryMs ?? archive.everyMs;
+        },
+        get backlogBytesMax() {
+          return node.settings.backlogLimit("archiveBacklog", archive.backlogBytesMax);
+        },
+      },
       context,
       claim,
       policy,
@@ -219,10 +227,12 @@ export class Archiver {
     this.#work = work;
     this.onStateChange();
     this.#config.onVerdict?.();
+    const unobserve = node.settings.onChange(["archiveEveryMs"], () => shipping.wake());
     try {
       await shipping.run();
       return claim.state;
     } finally {
+      unobserve();
       claim.end();
       await surveys.stop();
       this.#work = undefined;

@@ -71,6 +71,7 @@ import { findLink } from "./timeline_link.ts";
 
 /** Dependencies of {@linkcode LogShipping}. */
 export interface ShippingConfig extends BacklogConfig {
+  /** Read at each use, because the values may change. */
   readonly archive: Pick<ArchiveSettings, "everyMs" | "backlogBytesMax">;
   readonly claim: ArchiveClaim;
   readonly policy: Pick<ArchivePolicy, "isLoaded" | "load" | "handover">;
@@ -239,6 +240,11 @@ export class LogShipping {
     await waiter.promise;
   }
 
+  /** Ends the current pause. */
+  wake(): void {
+    this.#wakeUp.abort();
+  }
+
   /** Resolves once it has committed a new timeline. Rejects with the signal's reason when the claim ends. */
   async run(): Promise<void> {
     const { clock, signal } = this.#context;
@@ -303,7 +309,7 @@ export class LogShipping {
       context: this.#context,
       configuration: this.#configuration,
       position: this.#position,
-      everyMs: this.#config.archive.everyMs,
+      archive: this.#config.archive,
     });
     if (!this.coverage.isKnown) await this.#listCoverage();
     const verdict = await this.#startupWatch.poll();

@@ -36,7 +36,7 @@ export interface PendingShippingConfig {
   readonly context: TimelineContext;
   /** The committed archive position. */
   readonly position: number;
-  readonly everyMs: number;
+  readonly archive: { readonly everyMs: number };
   readonly configuration: ConfigurationLog;
 }
 
@@ -117,13 +117,13 @@ export class PendingShipping {
   }
 
   async #run(): Promise<void> {
-    const { context, everyMs } = this.#config;
+    const { context, archive } = this.#config;
     const { clock, logger, target } = context;
     const { signal } = this.#stopping;
     let folder: string | undefined;
     let failureCount = 0;
     while (!signal.aborted) {
-      let nextMs = clock.monotonicMs() + everyMs;
+      let nextMs = clock.monotonicMs() + archive.everyMs;
       try {
         folder ??= await this.#open();
         if (await this.#shipNext(folder)) continue;

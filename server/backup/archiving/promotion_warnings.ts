@@ -10,11 +10,12 @@ import { timeOf } from "../archive_event.ts";
 import { encryptionWarnings } from "../bucket_encryption.ts";
 import type { ArchiveTarget, ArchivingNode } from "./archive_context.ts";
 import { policyValueText, resolvePolicy } from "../policy/backup_policy.ts";
+import { withSafestFlags } from "./safest_flags.ts";
 import { missingArchives, readInheritedPolicy, storedHandover } from "../policy/inheritance.ts";
 
 /** Returns the warnings for a node that would archive to `archives`. @throws {ArchiveError} */
 export async function promotionWarnings(
-  { machine: { state }, clock, historyLimits }: ArchivingNode,
+  { machine: { state }, clock, settings }: ArchivingNode,
   archives: readonly ArchiveTarget[],
 ): Promise<string[]> {
   const warnings: string[] = [];
@@ -22,7 +23,8 @@ export async function promotionWarnings(
     warnings.push(...encryptionWarnings(archive.url ?? "", storedHandover(state)?.encryption));
     const inherited = await readInheritedPolicy(archive.store, state);
     const previous = inherited.inEffect;
-    const next = resolvePolicy(inherited, archive).inEffect;
+    const next =
+      resolvePolicy(inherited, withSafestFlags(archive, { inherited, settings })).inEffect;
     for (const text of expiryWarnings({ previous, next }, clock.wallMicros())) {
       warnings.push(`${archive.target}: ${text}`);
     }
@@ -31,7 +33,7 @@ export async function promotionWarnings(
     warnings.push(`the primary also archives to ${url}, and this cluster has no --archive for it`);
   }
   for (const [flag, limit] of Object.entries(storedHandover(state)?.historyLimits ?? {})) {
-    if (historyLimits[flag] < limit) {
+    if (settings.historyLimits[flag] < limit) {
       warnings.push(`${flag} is lower than on the primary, so old versions are discarded sooner`);
     }
   }

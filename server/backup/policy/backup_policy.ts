@@ -5,7 +5,7 @@
  *
  *  1. A parameter in the archive's URL.
  *  2. `ankylo backup policy set`, on this cluster or a predecessor.
- *  3. An explicit flag of the archiver's node.
+ *  3. An explicit flag of the archiver's node. The limits of expiry take the members' largest (`safest_flags.ts`).
  *  4. The value last in effect, on this cluster or a predecessor. For a new cluster, that is the default.
  *
  * A node or a successor without flags therefore never changes the policy.

@@ -4,20 +4,16 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { leaderLayouts } from "../../node/definitions.ts";
-import { durationText } from "../../wire/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { untilEmptied } from "./move_verb.ts";
 import { removeMember, requireCopying } from "./removal_follower.ts";
-import { printJson, printPairs, printTable, sizeText, visible } from "../support/output.ts";
+import { printJson, printTable, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { eventsOf, shardsOf } from "./split_verb.ts";
 import {
   clientOf,
-  duration,
   type ServerVerbOptions,
-  size,
   wholeNumber,
   withServer,
 } from "../support/verb_options.ts";
@@ -228,89 +224,6 @@ export function definePromote(promote: Command, io: CliIo): void {
   promote.action((name: string, options: ServerVerbOptions) =>
     run(io, options, { verb: "promote", body: { name } })
   );
-}
-
-export function defineClusterSettings(settings: Command, io: CliIo): void {
-  settings
-    .option(
-      "--auto-replace-after <duration>",
-      "replace a data node with a learner or the other nodes after it is down this " +
-        "long; 0s disables",
-      duration,
-    )
-    .option(
-      "--split-size <size>",
-      "split a shard automatically at this size; 0 disables (default: 2 to 32 GiB for placed " +
-        "shards, growing with the replicas per node)",
-      size,
-    )
-    .option(
-      "--split-writes <n>",
-      "split a shard automatically at this many writes per second; 0 disables",
-      wholeNumber(0, Number.MAX_SAFE_INTEGER),
-    )
-    .addOption(
-      new Option(
-        "--leader-layout <layout>",
-        "lead all shards from one node, spread their leaders, or choose by load",
-      ).choices(leaderLayouts),
-    )
-    .option(
-      "--accept-layout",
-      "accept the current members, replication factor and failure points as intended; `status` then reports only further losses",
-    );
-  withServer(settings, [
-    "cluster-settings",
-    "cluster-settings --auto-replace-after 5m",
-    "cluster-settings --split-size 2GiB --split-writes 20000",
-    "cluster-settings --leader-layout spread",
-    "cluster-settings --accept-layout",
-  ]);
-  settings.action((options: SettingsOptions) => {
-    const { autoReplaceAfter, splitSize: splitSizeBytes, splitWrites, leaderLayout } = options;
-    const body = {
-      autoReplaceAfter,
-      splitSizeBytes,
-      splitWritesPerSecond: splitWrites,
-      leaderLayout,
-      acceptLayout: options.acceptLayout,
-    };
-    if (Object.values(body).every((value) => value === undefined)) return showSettings(io, options);
-    return run(io, options, { verb: "settings", body });
-  });
-}
-
-interface SettingsOptions extends ServerVerbOptions {
-  readonly autoReplaceAfter?: string;
-  readonly splitSize?: number;
-  readonly splitWrites?: number;
-  readonly leaderLayout?: string;
-  readonly acceptLayout?: boolean;
-}
-
-async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void> {
-  const cluster = await clientOf(io, options).json<ClusterStatus>("/v1/cluster");
-  const { settings, settings: { expectedLayout } } = cluster;
-  if (options.output === "json") return await printJson(io, settings);
-  const shown = (value: number, text: (value: number) => string) =>
-    value > 0 ? text(value) : "never";
-  const origin = settings.splitSizeIsDefault ? " (default for this cluster's size)" : "";
-  await printPairs(io, [
-    ["--auto-replace-after", shown(settings.autoReplaceAfterMs, durationText)],
-    ["--split-size", shown(settings.splitSizeBytes, sizeText) + origin],
-    ["--split-writes", shown(settings.splitWritesPerSecond, String)],
-    ["--leader-layout", String(settings.leaderLayout)],
-    ...expectedLayout ? [["expected layout", layoutText(expectedLayout)] as [string, string]] : [],
-  ]);
-}
-
-function layoutText(
-  { voters, replicas, acceptedFailurePoints }: NonNullable<
-    ClusterStatus["settings"]["expectedLayout"]
-  >,
-): string {
-  const accepted = acceptedFailurePoints.map((point) => `; depends on ${point}`).join("");
-  return `voters ${voters}, replicas ${replicas}${accepted}`;
 }
 
 export function defineTransfer(transfer: Command, io: CliIo): void {

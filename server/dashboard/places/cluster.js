@@ -11,6 +11,7 @@ import { bytes, count, duration, list, many, unknown } from "../core/words.js";
 import { Headline, Section } from "../parts/heading.js";
 import { NodeTable } from "../parts/node_table.js";
 import { nodeCountMax, Ring } from "../parts/ring.js";
+import { Settings } from "../parts/settings.js";
 import { figures, Table } from "../parts/table.js";
 import { attempt } from "../core/actions.js";
 
@@ -98,7 +99,7 @@ export function Cluster({ place, overview, isAdmin, say }) {
   const isSmall = nodes.length <= nodeCountMax;
   const { value: map } = useAnswer(`/v1/shards?${isSmall ? "limit=64" : "bins=120"}`, 5000);
   const { value: worst } = useAnswer("/v1/shards?order=worst&limit=20", 5000);
-  const leaders = useAnswer("/v1/cluster", 15000).value?.leaders;
+  const { leaders, settings } = useAnswer("/v1/cluster", 15000).value ?? {};
   const chosen = nodes.find((node) => node.name === place.rest);
   const copies = shards.copies === 1 ? "1 replica" : `${shards.copies} replicas`;
   const isCut = worst && worst.count > worst.shards.length;
@@ -124,6 +125,7 @@ export function Cluster({ place, overview, isAdmin, say }) {
             <${Table} columns=${shardColumns} rows=${worst.shards} />`
   }
         <//>
+        <${Settings} values=${settings?.values} />
       </div>
       <div>
         ${

@@ -58,6 +58,7 @@ import { settledGroups } from "./predicted_groups.ts";
 import { backlogOf, backlogText, hasBegun, type RemovalBacklog } from "./removal_backlog.ts";
 import { clusterView } from "./view.ts";
 import { expectedMetaVoters, isReachable, reservesOf } from "./voter_choice.ts";
+import { changeSettings } from "./settings_change.ts";
 
 /** Asks the leader of a group to hand over to a node. */
 const transferKind = jsonKind<NodeId, void>("transfer");
@@ -94,17 +95,15 @@ export async function runAdminCommand(
       return await proposeMeta(parts, { kind: "expect", who, goneIds }, options);
     }
     case "set": {
-      const { leaderLayout, ...amounts } = command.settings;
+      const { leaderLayout, autovacuum: _, ...amounts } = command.settings;
       for (const [name, value] of Object.entries(amounts)) {
         if (Number.isSafeInteger(value) && value >= 0) continue;
         return refused("invalid", `${name} must be a non-negative integer`);
       }
       const refusal = leaderLayout === undefined ? undefined : whyNoLayout(parts, leaderLayout);
       if (refusal !== undefined) return refusal;
-      if (command.acceptsLayout !== true) return await proposeMeta(parts, command, options);
-      const acceptedPoints = lastingPointsOf(parts);
-      const { settings } = command;
-      return await proposeMeta(parts, { kind: "set", settings, acceptedPoints }, options);
+      const acceptedPoints = command.acceptsLayout && lastingPointsOf(parts);
+      return await changeSettings(parts, command, { ...options, acceptedPoints });
     }
     case "access":
       return await changeAccess(parts, command.change, options);

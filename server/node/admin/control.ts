@@ -69,6 +69,7 @@ import { backlogOf } from "./removal_backlog.ts";
 import { followRemoval } from "./removal_wait.ts";
 import { ClusterStatus, type StatusParts } from "./status.ts";
 import { StopGuard } from "./stop_guard.ts";
+import { settingsBelowVersion20 } from "./settings_change.ts";
 
 /** What the features of the administration need, as each declares it. */
 export type ControlParts =
@@ -297,9 +298,9 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
 
   run(command: AdminCommand, options: RunOptions): Promise<AdminOutcome> {
     const parts = this.#parts;
-    if (command.kind === "set" && command.acceptsLayout && parts.mark.version < 20) {
-      const reason = "A layout can be accepted only after the upgrade is finalized";
-      return Promise.resolve({ isDone: false, code: "upgrading", reason });
+    if (command.kind === "set" && parts.mark.version < 20) {
+      const older = settingsBelowVersion20(command);
+      return "isDone" in older ? Promise.resolve(older) : this.#runAtLeader(older, options);
     }
     if (command.kind !== "remove") return this.#runAtLeader(command, options);
     return followRemoval(

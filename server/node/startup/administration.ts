@@ -11,6 +11,7 @@ import { ClusterControl } from "../admin/control.ts";
 import { LocalReplicas } from "../local_replicas.ts";
 import type { NodeConfig } from "../node_config.ts";
 import type { NodeOptions } from "../options.ts";
+import { SettingsFollower } from "../settings_follower.ts";
 import type { Stores } from "../stores.ts";
 import { WriteRates } from "../write_rates.ts";
 import type { Environment } from "./environment.ts";
@@ -32,6 +33,7 @@ export interface Administration {
   readonly control: ClusterControl;
   readonly resharder: Resharder;
   readonly writeRates: WriteRates;
+  readonly settingsFollower: SettingsFollower;
 }
 
 const copyChunkBytesMax = 524_288;
@@ -106,7 +108,17 @@ export function buildAdministration(
     electionTimeoutMs: options.raft.electionTimeoutMs,
     pieceSizeBytes: copyChunkBytes(options, member.stores),
   });
-  return { control, resharder, writeRates };
+  const settingsFollower = new SettingsFollower({
+    settings: member.settings,
+    nodeId: identity.nodeId,
+    machine,
+    metaGroup,
+    calls: routing.calls,
+    channel: member.channel,
+    clock,
+    refresh: (deadline) => control.refreshAccess(deadline),
+  });
+  return { control, resharder, writeRates, settingsFollower };
 }
 
 /** Returns the size of the commands with which a split, a merge or a standby copies data into a shard. */

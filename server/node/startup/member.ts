@@ -11,7 +11,7 @@ import { LogEnds } from "../../../sharding/cluster/bootstrap/log_ends.ts";
 import { checkReturn } from "../../../sharding/cluster/bootstrap/returning_node.ts";
 import { dataGroupIds, makeFolders } from "../../../sharding/cluster/directory/data_folder.ts";
 import { openFolderKeys } from "../../../sharding/cluster/directory/folder_keys.ts";
-import { IdentityFile } from "../../../sharding/cluster/directory/identity.ts";
+import { IdentityFile, machineIn } from "../../../sharding/cluster/directory/identity.ts";
 import { followFinalizedProtocol } from "../../../sharding/cluster/protocol_negotiation.ts";
 import { VersionMark } from "../../../sharding/cluster/version_mark.ts";
 import {
@@ -26,6 +26,7 @@ import {
   noteLostEntries,
   withAdvice,
 } from "../damaged_data.ts";
+import { EffectiveSettings } from "../effective_settings.ts";
 import type { NodeConfig } from "../node_config.ts";
 import { OffsetRecorder } from "../offset_recorder.ts";
 import { type Groups, openGroups, openStores, type Stores } from "../stores.ts";
@@ -35,7 +36,7 @@ import type { Peers } from "./peer_channel.ts";
 
 /** The inputs of {@linkcode openMember}. */
 export interface MemberInputs {
-  readonly config: IdentityConfig & Pick<NodeConfig, "executor">;
+  readonly config: IdentityConfig & Pick<NodeConfig, "executor" | "ownSettings" | "safestSettings">;
   readonly peers: Peers;
   readonly trash: Trash;
 }
@@ -47,6 +48,8 @@ export interface OpenMember extends Introduced, Peers {
   readonly identityFile: IdentityFile;
   /** The cluster version that this node may use. */
   readonly mark: VersionMark;
+  /** They hold the node's own values until the service "settings" has started. */
+  readonly settings: EffectiveSettings;
   readonly stores: Stores;
   readonly groups: Groups;
   readonly logEnds: LogEnds;
@@ -115,12 +118,19 @@ async function openOnce(
   const time = new ClusterTime({ nodeId, clock, channel, offsetMsMax: options.clockOffsetMsMax });
   attempt.defer(() => time.stop());
 
+  const settings = new EffectiveSettings({
+    nodeName: machineIn(identity) ?? identity.nodeName,
+    options,
+    own: config.ownSettings?.() ?? {},
+    safestNames: config.safestSettings ?? [],
+  });
   const host = { disk, guard, trash, dataDirectory, clock, logger, random, executor, onFatal };
   const { newestSegment } = identityFile;
   const stores = await openStores(host, {
     identity,
     time,
     newestSegment,
+    settings,
     options,
     opened: attempt,
   });
@@ -161,6 +171,7 @@ async function openOnce(
     holdsData: role === "data" || role === "learner",
     identityFile,
     mark,
+    settings,
     stores,
     groups,
     logEnds,

@@ -161,10 +161,7 @@ function archivingNode(
     replacedIds: config.replacedIds,
     segmentSizeBytesMax: options.resultSizeBytesMax / 6,
     consolidatedSizeBytesMax: options.resultSizeBytesMax / 4,
-    historyLimits: {
-      "--retention": options.retentionMs,
-      "--etcd-history-max": options.historySizeBytesMax,
-    },
+    settings: member.settings,
 
     ownsTimeline: () => authority.target.role().ownsTimeline,
     guardUploads: (target, store) => authority.target.fencing.guard(target, store),

@@ -66,7 +66,7 @@ function buildRouter(
   { clock, logger, random, options, onFatal }: Environment,
   { member, calls }: { readonly member: OpenMember; readonly calls: GroupCalls },
 ): Router {
-  const { identity, channel, time, stores, groups } = member;
+  const { identity, channel, time, settings, stores, groups } = member;
   const { machine, metaGroup, host } = groups;
   const { placed } = heldShards(identity);
   const serving = groups.shards.filter(({ replica }) => replica.isServing);
@@ -93,12 +93,12 @@ function buildRouter(
     isDistant: () => host.isDistant,
     recoveredVersion: () => knownRecoveredVersion({ machine, time }),
     electionTimeoutMs: options.raft.electionTimeoutMs,
-    retentionMicros: Math.floor(options.retentionMs * 1_000),
+    retentionMicros: () => Math.floor(settings.options.retentionMs * 1_000),
+    watchLagMsMax: () => settings.options.watchLagMsMax,
     watchOptions: {
       ...options.watch,
       // The routes enforce the limit itself, and the shares of tenants.
       watchCountMax: limitWithReserve(options.watchCountMax),
-      watchLagMsMax: options.watchLagMsMax,
     },
   });
 }

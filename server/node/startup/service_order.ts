@@ -42,13 +42,20 @@ export function serviceOrder(env: Environment, components: Components): readonly
   const { identity, holdsData, channel, addresses, stores: { archived, oracle } } = member;
   const { machine, metaGroup } = member.groups;
   const { calls, retries, router, shards } = routing;
-  const { control, resharder, writeRates } = administration;
+  const { control, resharder, writeRates, settingsFollower } = administration;
   const { archives, fencing, readiness, standby, role } = recovery;
   const { maintenance, links, jobs } = components.databaseServices;
   const isRouter = identity.role === "router";
   const isMainThread = machineIn(identity) === undefined;
 
   return [
+    // First, so that every other observer of the meta state sees the values that follow from it.
+    {
+      name: "settings",
+      start: () => settingsFollower.start(),
+      stop: () => settingsFollower.stop(),
+      waitsForPeers: true,
+    },
     {
       name: "archive positions",
       start: () => archived.start({ machine, group: metaGroup, calls, clock }),

@@ -108,6 +108,7 @@ export class ShardWorkers implements ShardFactory, AsyncDisposable {
       clock,
       logger,
       options,
+      settings: member.settings,
       opened,
       database: this.#database,
       readIndexes: this.#readIndexes,

@@ -125,14 +125,14 @@ function collectParts(
   { member, routing, administration: { control }, workers, recovery }: Core,
   others: Pick<NodeParts, "startedMs" | "trash" | "damagedSetCount" | "serving">,
 ): NodeParts {
-  const { identity, holdsData, channel, mark, time, offsets } = member;
+  const { identity, holdsData, channel, mark, time, offsets, settings } = member;
   const { log, memory, blockCache, raftCache, oracle, history } = member.stores;
   const { host, machine, metaGroup } = member.groups;
   const { calls, router, shards: shardSet, formerShards } = routing;
   const { archives, fencing, readiness, standby, role } = recovery;
   return {
     ...others,
-    ...{ clock, guard, identity, holdsData, channel, mark, time, offsets },
+    ...{ clock, guard, identity, holdsData, channel, mark, time, offsets, settings },
     ...{ log, memory, blockCache, raftCache, oracle, history, host, machine, metaGroup },
     ...{ calls, router, shardSet, formerShards, control },
     ...{ archives, fencing, readiness, standby, role },

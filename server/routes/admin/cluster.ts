@@ -28,7 +28,6 @@ import { eventKinds } from "../../telemetry/event_kinds.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   boolean,
-  duration,
   type Field,
   type Fields,
   integer,
@@ -47,7 +46,19 @@ import {
   memberVersionProperties,
 } from "./member_versions.ts";
 import { settingBounds } from "../../config/settings.ts";
+import {
+  prepareChange,
+  settingsCommand,
+  settingsFields,
+  settingsResultProperties,
+} from "./cluster_settings.ts";
 import { shownReason } from "./event_reasons.ts";
+import {
+  settingChanges,
+  settingChangeSchema,
+  settingValues,
+  settingValueSchema,
+} from "./setting_values.ts";
 
 const pathPrefix = "/v1/admin/cluster/";
 const eventCountDefault = 100;
@@ -82,9 +93,7 @@ function order<Shape extends Fields>(
 }
 
 const shardId = required(integer(1, Number.MAX_SAFE_INTEGER));
-const amount = integer(0, Number.MAX_SAFE_INTEGER);
 const leaderLayout = word(...leaderLayouts);
-const replaceAfterMsMin = 5_000;
 const named = { name: required(memberName) };
 
 /** Orders by verb. */
@@ -139,30 +148,7 @@ const orders = {
     ({ replicas: replicaCount, dryRun: isDry }) => ({ kind: "rebalance", replicaCount, isDry }),
   ),
   cancel: order({ only: word("split", "moves") }, (given) => ({ kind: "cancel", ...given })),
-  settings: order(
-    {
-      autoReplaceAfter: duration(),
-      splitSizeBytes: amount,
-      splitWritesPerSecond: amount,
-      leaderLayout,
-      acceptLayout: boolean,
-    },
-    ({ autoReplaceAfter: autoReplaceAfterMs, acceptLayout, ...others }) => {
-      if (autoReplaceAfterMs && autoReplaceAfterMs < replaceAfterMsMin) {
-        const message =
-          "autoReplaceAfter must be at least 5s, so that a restart does not trigger a replacement";
-        throw new RequestError("invalid_request", message);
-      }
-      const given = Object.entries({ autoReplaceAfterMs, ...others })
-        .filter(([, value]) => value !== undefined);
-      const settings = Object.fromEntries(given);
-      if (acceptLayout === true) return { kind: "set", settings, acceptsLayout: true };
-      if (given.length > 0) return { kind: "set", settings };
-      const names =
-        "autoReplaceAfter, splitSizeBytes, splitWritesPerSecond, leaderLayout or acceptLayout";
-      throw new RequestError("invalid_request", `No setting given: specify ${names}`);
-    },
-  ),
+  settings: order(settingsFields, settingsCommand),
 } satisfies Readonly<Record<string, Order>>;
 
 /** The last segment of `/v1/admin/cluster/{verb}`. */
@@ -234,6 +220,10 @@ export const clusterSchema = objectSchema("Cluster", {
     ),
     splitWritesPerSecond: described("integer", "Write rate that triggers a split; 0 disables it"),
     leaderLayout: wordSchema(leaderLayout),
+    "values?": described(
+      listSchema(settingValueSchema),
+      "The effective values of the node settings that the cluster can store",
+    ),
     "expectedLayout?": objectSchema("ExpectedLayout", {
       voters: described("integer", "Fewer are reported as `voters_missing`"),
       replicas: described("integer", "Fewer are reported as `replicas_missing`"),
@@ -259,9 +249,49 @@ const eventSchema = objectSchema("ClusterEvent", {
     "string|null",
     "completed or aborted on the last event of a split or merge; otherwise null",
   ),
+  "author?": described("string", "The token that changed settings; empty without tokens"),
+  "changes?": described(listSchema(settingChangeSchema), "The settings that an operator changed"),
 });
 
 export const eventsSchema = objectSchema("Events", { events: listSchema(eventSchema) });
+
+export const clusterDoneSchema = objectSchema("ClusterDone", {
+  done: { const: true },
+  nodeId: described("integer|null", "Id of a member that was added"),
+  "changing?": described(
+    "boolean",
+    "True while a removed member is still in a Raft group, or a recovered shard has no leader",
+  ),
+  "ranges?": described(
+    listSchema(objectSchema("HashRange", { start: "integer", end: "integer" })),
+    "Hash ranges of the resulting shards",
+  ),
+  "moves?": described(
+    listSchema(objectSchema("ShardMove", {
+      shard: "integer",
+      from: listSchema({ type: "string" }),
+      to: listSchema({ type: "string" }),
+    })),
+    "Replica moves, with source and destination nodes",
+  ),
+  "recoveries?": described(
+    listSchema(objectSchema("ShardRecovery", {
+      shard: "integer",
+      from: described("string", "Node whose replica the shard recovers from"),
+      lastWrite: described("string|null", "That replica has all writes up to this time"),
+    })),
+    "Shards that have lost their majority",
+  ),
+  "reconciliation?": objectSchema("Reconciliation", {
+    phase: { type: "string", enum: ["reconciling", "validating", "done"] },
+    report: described(listSchema({ type: "string" }), "Repairs, and results of validations"),
+  }),
+  "warnings?": described(
+    listSchema({ type: "string" }),
+    "Failure points, losses of redundancy and other effects, during or after the change",
+  ),
+  ...settingsResultProperties,
+});
 
 /** Routes of the cluster. */
 export const clusterRoutes = tagged("Cluster", [
@@ -281,7 +311,9 @@ export const clusterRoutes = tagged("Cluster", [
         fetchMemberVersions(context, deadlineMs),
       ]);
       const { electionTimeoutMs } = context.config;
-      return exchange.answerObject({ ...clusterObject(view, versionOf), electionTimeoutMs });
+      const cluster = clusterObject(view, versionOf);
+      const settings = { ...cluster.settings, values: settingValues(context.node.settings) };
+      return exchange.answerObject({ ...cluster, settings, electionTimeoutMs });
     },
   }),
   route({
@@ -319,42 +351,7 @@ export const clusterRoutes = tagged("Cluster", [
         ...schemaOf(fields),
       })),
     },
-    answer: objectSchema("ClusterDone", {
-      done: { const: true },
-      nodeId: described("integer|null", "Id of a member that was added"),
-      "changing?": described(
-        "boolean",
-        "True while a removed member is still in a Raft group, or a recovered shard has no leader",
-      ),
-      "ranges?": described(
-        listSchema(objectSchema("HashRange", { start: "integer", end: "integer" })),
-        "Hash ranges of the resulting shards",
-      ),
-      "moves?": described(
-        listSchema(objectSchema("ShardMove", {
-          shard: "integer",
-          from: listSchema({ type: "string" }),
-          to: listSchema({ type: "string" }),
-        })),
-        "Replica moves, with source and destination nodes",
-      ),
-      "recoveries?": described(
-        listSchema(objectSchema("ShardRecovery", {
-          shard: "integer",
-          from: described("string", "Node whose replica the shard recovers from"),
-          lastWrite: described("string|null", "That replica has all writes up to this time"),
-        })),
-        "Shards that have lost their majority",
-      ),
-      "reconciliation?": objectSchema("Reconciliation", {
-        phase: { type: "string", enum: ["reconciling", "validating", "done"] },
-        report: described(listSchema({ type: "string" }), "Repairs, and results of validations"),
-      }),
-      "warnings?": described(
-        listSchema({ type: "string" }),
-        "Failure points and losses of redundancy, during or after the change",
-      ),
-    }),
+    answer: clusterDoneSchema,
     problems: [...writeProblems, "not_found", "refused", "changing"],
     async handle(exchange) {
       const verb = exchange.path.slice(pathPrefix.length);
@@ -363,7 +360,15 @@ export const clusterRoutes = tagged("Cluster", [
       }
       const { fields, commandOf } = orders[verb as ClusterVerb];
       const { value } = await exchange.readMessage({ isOptional: true });
-      const command = commandOf(readFields(fields, value));
+      const requested = commandOf(readFields(fields, value));
+      const change = requested.kind === "set"
+        ? await prepareChange(exchange, requested)
+        : undefined;
+      if (change?.whyUnfit !== undefined) {
+        const detail = `Operation refused: ${change.whyUnfit}`;
+        return exchange.problem("refused", detail, { reason: "memory_limit" });
+      }
+      const command = change?.command ?? requested;
       const { deadlineMs, context: { cluster, closing } } = exchange;
       let predicted = isPreviewed(command) ? cluster.preview(command) : undefined;
       const patience = (): boolean =>
@@ -381,12 +386,14 @@ export const clusterRoutes = tagged("Cluster", [
           predicted = cluster.preview({ kind: "moves", moves, replicaCount });
         }
         const warnings = [
+          ...change?.warnings ?? [],
           ...predicted?.isDone ? predicted.warnings ?? [] : [],
           ...isPlan || verb === "preview" ? await doubtsOf(cluster, deadlineMs) : [],
         ];
         const more = {
           ...isChanging && { changing: true },
           ...warnings.length > 0 && { warnings },
+          ...change?.report,
           ...ranges && { ranges },
           ...moves && { moves },
           ...recoveries && { recoveries: recoveries.map(recoveryObject) },
@@ -494,6 +501,7 @@ function recoveryObject({ shard, from, lastVersion }: RecoveryView) {
 
 function eventObject(event: ClusterEvent, shardCount: number) {
   const { sequence, atMicros, kind, node, groupId: group, term } = event;
+  const { details: { author } = {}, details = {} } = event;
   return {
     sequence,
     time: new Date(atMicros / 1_000).toISOString(),
@@ -503,6 +511,7 @@ function eventObject(event: ClusterEvent, shardCount: number) {
     groupName: group === 0 ? "" : groupTitle(group, { shardCount }),
     term,
     reason: shownReason(event),
+    ...author !== undefined && { author, changes: settingChanges(details) },
     outcome: detailsOf(event).outcome ?? null,
   };
 }

@@ -13,6 +13,7 @@ import type {
 } from "../../shard/model/shard_map.ts";
 import type { AccessChange, AccessState } from "./access_state.ts";
 import type { ReconciliationView } from "./reconciliation_state.ts";
+import type { StoredSettings } from "./stored_settings.ts";
 
 /**
  * The roles of a node. `data` holds data and votes, `learner` holds data and does not vote, `witness`
@@ -231,7 +232,7 @@ export interface CopyView {
 }
 
 /** Settings of the whole cluster. */
-export interface ClusterSettings {
+export interface ClusterSettings extends StoredSettings {
   /** Time after which a learner replaces a dead member; 0 for never. */
   readonly autoReplaceAfterMs: number;
   /** Size from which a shard is split; 0 for never. See `split_size.ts` for the default. */
@@ -244,6 +245,26 @@ export interface ClusterSettings {
   readonly policyHandover?: string;
   /** Internal: the `ArchiveLocation` that nodes without `--archive` write to, as JSON text; "" or absent for none. */
   readonly adoptedArchive?: string;
+}
+
+/** The cluster settings that an operator can change. */
+export type OperatorSettings = Partial<Omit<ClusterSettings, "policyHandover" | "adoptedArchive">>;
+
+/** A change of cluster settings. All fields but `settings` are known since version 20. */
+export interface SettingsChange<Settings = OperatorSettings> {
+  readonly settings: Settings;
+  /** The settings whose stored values are removed. */
+  readonly reset?: readonly (keyof OperatorSettings)[];
+  /** The name and ID of the operator's access token; empty without authentication. */
+  readonly author?: string;
+  /** The values that apply to the changed settings while none is stored. Only the event records them. */
+  readonly unstored?: OperatorSettings;
+}
+
+/** What an event records about a change, besides the new values. */
+export interface ChangeRecord extends Omit<SettingsChange, "settings"> {
+  /** The values that were stored before. */
+  readonly previous?: OperatorSettings;
 }
 
 /** A node or zone that the cluster cannot lose, with an operator's consent. */
@@ -340,7 +361,7 @@ export interface ClusterEvent {
 }
 
 /** The facts of an event on which decisions depend. Each field names the kinds of event that have it. */
-export interface EventDetails {
+export interface EventDetails extends ChangeRecord {
   /** `join`: the member's role. */
   readonly role?: Member["role"];
   /** `join`: the node had lost its data, and replaces the member of the same name. */
@@ -349,6 +370,8 @@ export interface EventDetails {
   readonly removedNames?: readonly string[];
   /** `settings`: the new values. */
   readonly settings?: Partial<ClusterSettings>;
+  /** `settings`: an operator has accepted the layout. */
+  readonly acceptsLayout?: true;
   /** `split`, `merge`: set in the last event of a job. */
   readonly outcome?: "completed" | "aborted";
   /** `split`, `merge`: an operator has aborted the job. */
@@ -388,11 +411,12 @@ export type AdminCommand =
   /** Makes a node take the leadership without the leader's consent. */
   | { readonly kind: "failover"; readonly to: string }
   | { readonly kind: "drain" | "undrain"; readonly name: string; readonly isEmptying?: boolean }
-  | {
+  | SettingsChange & {
     readonly kind: "set";
-    readonly settings: Partial<Omit<ClusterSettings, "policyHandover" | "adoptedArchive">>;
     /** Makes the current layout the expected one. Needs version 20. */
     readonly acceptsLayout?: true;
+    /** Only checks the change. Needs version 20. */
+    readonly isDry?: true;
   }
   /** Changes tokens or quotas, or keeps a seal of the audit. */
   | { readonly kind: "access"; readonly change: AccessChange }

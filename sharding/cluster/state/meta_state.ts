@@ -40,6 +40,7 @@ import {
   type LeaderChoice,
   type Member,
   type MemberIntroduction,
+  type SettingsChange,
   withoutEtcdUrl,
 } from "./member.ts";
 import { type ReportCommand, withoutFormerReports, withReport } from "./member_settings.ts";
@@ -75,6 +76,7 @@ import {
 import { replayOf, roleOf, type RoleState } from "./cluster_role.ts";
 import { type RoleCommand, transition } from "./role_transitions.ts";
 import type { RetryScope } from "./retry_scope.ts";
+import { changeRecordOf, withSettingsChange } from "./settings_change.ts";
 
 /** The access token with which a link calls its peer (`server/links/link_tokens.ts`). */
 export interface LinkToken {
@@ -201,9 +203,8 @@ export type MetaCommand =
   }
   | { readonly kind: "drain"; readonly nodeId: NodeId }
     & Pick<Member, "isDraining" | "isEmptying" | "isRemoving">
-  | {
+  | SettingsChange<Partial<ClusterSettings>> & {
     readonly kind: "set";
-    readonly settings: Partial<ClusterSettings>;
     /** Accepts the current layout, with these failure points. Known since version 20. */
     readonly acceptedPoints?: readonly AcceptedPoint[];
   }
@@ -553,18 +554,23 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       });
     }
     case "set": {
-      const settings = { ...state.settings, ...command.settings };
+      const settings = withSettingsChange(state.settings, command);
       const reason = JSON.stringify({
         ...command.settings,
         ...command.acceptedPoints && { acceptLayout: true },
+        ...command.reset && { reset: command.reset },
       });
       // Setting a layout releases the leaders that an operator has placed.
-      const isReleased = "leaderLayout" in command.settings &&
-        state.leaderChoice?.cause === "operator";
+      const isReleased = state.leaderChoice?.cause === "operator" &&
+        ("leaderLayout" in command.settings || command.reset?.includes("leaderLayout") === true);
       const released = isReleased && { leaderChoice: { cause: "default" } as const };
       const changed = { ...state, settings, ...released };
-      const event = { ...text("settings", "", reason), details: { settings: command.settings } };
-      return done(withEvent(changed, event, atMicros));
+      const details = {
+        settings: command.settings,
+        ...changeRecordOf(state.settings, command),
+        ...command.acceptedPoints && { acceptsLayout: true as const },
+      };
+      return done(withEvent(changed, { ...text("settings", "", reason), details }, atMicros));
     }
     case "leaders": {
       const { choice: leaderChoice, reason } = command;

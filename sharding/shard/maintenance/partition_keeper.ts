@@ -29,7 +29,7 @@ export interface PartitionKeeperConfig {
   readonly database: Pick<Database, "scan" | "run" | "fresh" | "versionNow">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Time between two looks. */
+  /** Time between two looks. Read at each use, because it may change. */
   readonly everyMs: number;
   /** Returns the catalog while the work falls to this node. */
   catalog(): Catalog | undefined;
@@ -46,7 +46,7 @@ export class PartitionKeeper extends PeriodicTask {
   constructor(config: PartitionKeeperConfig) {
     super({
       clock: config.clock,
-      periodMs: config.everyMs,
+      periodMs: () => config.everyMs,
       run: () => this.#look(),
     });
     this.#config = config;

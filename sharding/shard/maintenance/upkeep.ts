@@ -73,7 +73,7 @@ export interface UpkeepConfig {
   };
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Time between two looks at the horizons. */
+  /** Time between two looks at the horizons. Read at each use, because it may change. */
   readonly upkeepMs: number;
   /** Starts an update of the engine's estimates of dead bytes. */
   surveyDead?(): void;
@@ -125,7 +125,7 @@ export class Upkeep {
     this.#config = config;
     this.#horizonTask = new PeriodicTask({
       clock: config.clock,
-      periodMs: config.upkeepMs,
+      periodMs: () => config.upkeepMs,
       run: () => this.#moveHorizons(),
     });
   }
@@ -134,6 +134,11 @@ export class Upkeep {
   start(): void {
     this.#expiring = this.#expire();
     this.#horizonTask.start();
+  }
+
+  /** Checks the horizons now, and begins a new interval. */
+  checkNow(): void {
+    this.#horizonTask.startNow();
   }
 
   /** Looks for expiries again, because this replica leads now. */

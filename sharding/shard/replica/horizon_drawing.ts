@@ -27,8 +27,10 @@ import { withAdvancedRules } from "../model/retention_rules.ts";
 export interface HorizonSources {
   readonly engine: Pick<Engine, "applied" | "oldestHeldVersion" | "oldestHeldVersionIn">;
   readonly versions: ReplicaVersionSource;
-  /** Retention of keys without a rule. */
+  /** Retention of keys without a rule. Read at each use, because it may change. */
   readonly retentionMicros: number;
+  /** Returns the time since the retention was last known to be the cluster's. It counts from then. */
+  unconfirmedMs?(): number;
   /** Returns the smallest version at which a transaction over several shards may still write. */
   oldestLocked?(): number;
   readonly archived?: ArchivedLog;
@@ -41,6 +43,8 @@ export interface HorizonSources {
 export interface KeptHistory {
   /** The watermark does not pass it; `Infinity` if none is kept. */
   version: number;
+  /** True while it is kept because a member's retention is unknown. */
+  isLimitUnknown?: boolean;
 }
 
 /** The version up to which an archive has the log, or the peer of a link. */
@@ -65,10 +69,10 @@ const untoldMicros = 1_000_000;
 
 /** Draws the horizons of one group. */
 export class HorizonDrawing {
-  readonly retentionMicros: number;
   /** The oldest version held on a follower: 0 for none, `Infinity` without followers. */
   heldElsewhere = Infinity;
   readonly idleSpans: IdleSpans = new IdleSpans();
+  readonly #sources: HorizonSources;
   readonly #engine: HorizonSources["engine"];
   readonly #versions: ReplicaVersionSource;
   readonly #oldestLocked: () => number;
@@ -80,15 +84,19 @@ export class HorizonDrawing {
   readonly #rulesDrawn = new Map<string, number>();
 
   constructor(sources: HorizonSources) {
-    const { engine, versions, retentionMicros, oldestLocked, archived } = sources;
+    const { engine, versions, oldestLocked, archived } = sources;
     this.#oldestLocked = oldestLocked ?? (() => Infinity);
     this.#archived = archived ?? nothingArchived;
     this.#history = sources.history ?? { version: Infinity };
     this.#heldInCluster = sources.heldInCluster;
     this.#engine = engine;
     this.#versions = versions;
-    this.retentionMicros = retentionMicros;
+    this.#sources = sources;
     this.#watermarkDrawn = engine.applied.horizons.userVersion;
+  }
+
+  get retentionMicros(): number {
+    return this.#sources.retentionMicros;
   }
 
   /** The horizon of keys without a rule, drawn or applied. */
@@ -130,16 +138,18 @@ export class HorizonDrawing {
       this.watermark,
       Math.min(ownHeldVersion ?? Infinity, this.#keptForOthers, this.#archived.version),
     );
-    const expired = this.idleSpans.floor(base - this.retentionMicros);
+    const { retentionMicros } = this;
+    const unconfirmedMicros = Math.ceil((this.#sources.unconfirmedMs?.() ?? 0) * 1_000);
+    const expired = this.idleSpans.floor(Math.max(0, base - retentionMicros - unconfirmedMicros));
     const drawn = nextWatermark({
       current: this.watermark,
       // The newest version can be held at any time, so the watermark stays at or below it.
       closedVersion: Math.min(
-        Math.min(expired, lastVersion) + this.retentionMicros,
+        Math.min(expired, lastVersion) + retentionMicros,
         this.#oldestLocked() - 1,
-        this.#history.version + this.retentionMicros,
+        this.#history.version + retentionMicros,
       ),
-      retentionMicros: this.retentionMicros,
+      retentionMicros,
       oldestHeldVersion,
     });
     invariant(

@@ -142,8 +142,10 @@ export interface ReplicaObserver {
 export interface ReplicaConfig {
   readonly engine: ReplicaEngine;
   readonly versions: ReplicaVersionSource;
-  /** Retention of keys without a rule. */
+  /** Retention of keys without a rule. Read at each use, because it may change. */
   readonly retentionMs: number;
+  /** See `HorizonSources`. */
+  readonly unconfirmedMs?: () => number;
   /** The positions of the archives. VACUUM keeps what they have not yet received. */
   readonly archived?: ArchivedLog;
   readonly history?: KeptHistory;
@@ -219,7 +221,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       oldestLocked: () =>
         Math.min(oldestLocked(), this.#oldestReplayVersion, this.#oldestIncomingPin ?? Infinity),
       versions: source,
-      retentionMicros: Math.floor(config.retentionMs * 1_000),
+      get retentionMicros() {
+        return Math.floor(config.retentionMs * 1_000);
+      },
+      unconfirmedMs: config.unconfirmedMs,
       archived,
       history: config.history,
       heldInCluster: config.heldInCluster,

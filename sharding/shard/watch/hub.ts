@@ -95,6 +95,8 @@ export interface WatchHubConfig {
   };
   readonly clock: Clock;
   readonly options?: Partial<WatchOptions>;
+  /** Replaces the option `watchLagMsMax` with a value that may change. */
+  readonly lagMsMax?: () => number;
   /** Enables the detection of stale watches. */
   readonly probes?: Pick<StalenessMonitorConfig, "shardsOf" | "onFatal" | "electionTimeoutMs">;
   /** Returns the error for a new watch, if the replica serves none now. */
@@ -597,9 +599,10 @@ export class WatchHub {
   }
 
   #isTooSlow(watch: WatchQueue, lag: number): boolean {
+    const lagMsMax = this.#config.lagMsMax?.() ?? this.#options.watchLagMsMax;
     // Turns can take hours if a client has many watches and hardly reads.
     return (!watch.isAwaited || watch.isPostponed) &&
-      lag > this.#options.watchLagMsMax * microsPerMs + watch.startLag;
+      lag > lagMsMax * microsPerMs + watch.startLag;
   }
 
   /** Moves the shared hold to the oldest version that is still needed. */

@@ -105,6 +105,9 @@ export class CommandWriter {
     this.#writers = new WriterTexts(config.nodeName);
     this.#batches = new BatchSubmitter({
       ...config,
+      get valueSizeBytesMax() {
+        return config.valueSizeBytesMax;
+      },
       records: this.#records,
       writerOf: (write) => this.#writerOf(write),
       rulesOf: (options) => this.#rulesOf(options),

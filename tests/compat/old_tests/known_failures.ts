@@ -22,6 +22,14 @@ export type Edit = readonly [before: string, after: string];
 
 export const knownFailures: readonly KnownFailure[] = [
   {
+    change: "gains the field `values`",
+    tests: {
+      "tests/server/cli/cluster/members_verb_test.ts": [
+        "cluster-settings without a setting shows them",
+      ],
+    },
+  },
+  {
     // Some of these tests do not name a release, but their stubs omit fields that 0.6.0 always sends.
     change: "need servers of 0.6.0 or later",
     tests: {

@@ -13,6 +13,7 @@ import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { Scheduler } from "../../sim/time/scheduler.ts";
 import { SimClock } from "../../sim/time/sim_clock.ts";
 import { applyEntry, drain } from "../../support/storage/engine_fixture.ts";
+import { EffectiveSettings } from "../../../server/node/effective_settings.ts";
 
 const dataDirectory = "/data";
 
@@ -41,6 +42,12 @@ async function openWithTable(scheduler: Scheduler) {
     opened,
     options: nodeOptions(),
     time: {} as ClusterTime,
+    settings: new EffectiveSettings({
+      nodeName: "a",
+      options: nodeOptions(),
+      own: {},
+      safestNames: [],
+    }),
     newestSegment: { number: 0, keep: () => Promise.resolve() },
     identity: {
       clusterId: "c",

@@ -3,6 +3,8 @@
  *
  * @module
  */
+import { protocolVersionMin } from "../../../consensus/mod.ts";
+import { safestNames } from "../../../server/config/stored_fields.ts";
 import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import type { Founder } from "../../../sharding/cluster/bootstrap/founding.ts";
 import { readIdentity } from "../../../sharding/cluster/directory/identity.ts";
@@ -83,6 +85,12 @@ export class SimMember {
       readonly cacheSizeBytes?: number;
       /** Retention of keys without a rule. */
       readonly retentionMs?: number;
+      /** Its `--retention`. With it, the node reports its settings and takes the members' safest, as a server does. */
+      readonly ownRetentionMs?: number;
+      /** The `--backup-keep` that it then reports. */
+      readonly ownBackupKeepMs?: number;
+      /** Makes it speak the oldest protocol, and know nothing of the other members' settings. */
+      readonly isPreviousRelease?: boolean;
       /** Further options of the node. */
       readonly options?: NodeConfig["options"];
       readonly memtableSizeBytesMax?: number;
@@ -123,7 +131,10 @@ export class SimMember {
       zone = "",
       apiUrl = "",
       archives,
-      protocolVersion,
+      isPreviousRelease = false,
+      protocolVersion = isPreviousRelease ? protocolVersionMin : undefined,
+      ownRetentionMs,
+      ownBackupKeepMs: backupKeep,
       standby,
       clock = new SimClock(scheduler),
       clockAheadMs,
@@ -170,7 +181,13 @@ export class SimMember {
         retentionMs,
         ...indexWork,
         ...options,
+        ...ownRetentionMs !== undefined && { retentionMs: ownRetentionMs },
       },
+      ...ownRetentionMs !== undefined && !isPreviousRelease &&
+        {
+          ownSettings: () => ({ retention: ownRetentionMs, ...backupKeep && { backupKeep } }),
+          safestSettings: safestNames,
+        },
       executor: new InlineCompactionExecutor({ disk, clock }),
       ...standby,
       nodeName: name,

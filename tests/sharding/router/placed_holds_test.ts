@@ -19,7 +19,7 @@ function holdsOfTwo(): PlacedHolds {
   return new PlacedHolds({
     following: new Set(),
     clock: new SimClock(new Scheduler()),
-    retentionMicros: 0,
+    retentionMicros: () => 0,
     archived: { archives: [] } as never,
     shardsOf: ({ start }) => shards.slice(start === undefined ? 0 : 1),
     versionNow: () => 100,

@@ -1,11 +1,11 @@
 /**
  * What a seed of the claims simulation draws before it starts.
  *
- * Each seed concentrates on one subject, so that it stays short and any four consecutive seeds cover all of them.
+ * Each seed concentrates on one subject, so that it stays short and any nine consecutive seeds cover all of them.
  *
  * @module
  */
-import type { Random } from "../../../storage/env/mod.ts";
+import { type Random, SeededRandom } from "../../../storage/env/mod.ts";
 import { drawOne, drawSubset } from "../configuration/configuration.ts";
 import type { StrikeName } from "../switchover/plan.ts";
 import type { SiteNodeOptions } from "../switchover/sites.ts";
@@ -16,10 +16,15 @@ export const subjects = {
   succession: ["restore", "forced recovery", "trial restore", "practice recovery", "failover"],
   stop: ["clean stop"],
   archive: ["damage", "damage", "damage", "failover", "long archive outage"],
+  settings: ["setting change", "setting change", "flag change", "member exchange"],
 } as const;
 
 export type Subject = keyof typeof subjects;
-export type EpisodeName = typeof subjects[Subject][number] | "faults" | "loss of a domain";
+export type EpisodeName =
+  | typeof subjects[Subject][number]
+  | "upgrade"
+  | "faults"
+  | "loss of a domain";
 
 /** The plan of one run. */
 export interface Plan {
@@ -42,7 +47,11 @@ const layouts: Readonly<Record<Subject, readonly string[]>> = {
   succession: ["d", "d", "ddd", "ddd", "ddw"],
   stop: ["d", "dd", "ddd", "dnn", "ddw", "dnw", "dnw", "dnw", "dddd"],
   archive: ["d", "d", "ddd", "ddw"],
+  settings: ["d", "ddd", "ddd", "ddd", "ddw", "dddd"],
 };
+
+/** The retentions of flags and of stored settings. */
+export const retentionsMs: readonly number[] = [2_000, 2_000, 15_000, 45_000, 600_000];
 
 const writeStyles = ["put", "batch", "transaction"] as const;
 
@@ -60,7 +69,8 @@ const strikeNames: readonly StrikeName[] = [
 ];
 
 export function subjectOf(seed: number): Subject {
-  const names = Object.keys(subjects) as Subject[];
+  if (seed % 7 === 6) return "settings";
+  const names = ["membership", "succession", "stop", "archive"] as const;
   return names[seed % names.length];
 }
 
@@ -70,12 +80,17 @@ export function drawPlan(seed: number, random: Random): Plan {
   const layout = [...drawOne(random, layouts[subject])];
   // A witness votes in every placed shard, so three replicas cannot survive the loss of its zone.
   const mayPlaceBesideWitness = subject === "membership" && layout.includes("w");
-  const zoneCount = mayPlaceBesideWitness ? 0 : drawOne(random, [0, 0, 2, 3, 3]);
+  const zoneCount = mayPlaceBesideWitness || subject === "settings"
+    ? 0
+    : drawOne(random, [0, 0, 2, 3, 3]);
   const own = Array.from(
     { length: subject === "stop" ? 1 : drawOne(random, [1, 2, 2, 3]) },
     (): EpisodeName => drawOne(random, subjects[subject]),
   );
   if (subject === "succession") own[own.length - 1] = "failover";
+  const flags = new SeededRandom(seed).fork("flags");
+  const isMixed = subject === "settings" && layout.length > 1 && flags.below(2) === 0;
+  if (subject === "settings") own.push(...isMixed ? ["upgrade" as const] : [], "setting change");
   const others = [undefined, undefined, "faults", "loss of a domain"] as const;
   return {
     subject,
@@ -83,6 +98,10 @@ export function drawPlan(seed: number, random: Random): Plan {
       role: letter === "w" ? "witness" : "data",
       isArchiving: letter === "d",
       zone: zoneCount === 0 ? "" : `z${index % zoneCount}`,
+      ...subject === "settings" && {
+        ownRetentionMs: drawOne(flags, retentionsMs),
+        isPreviousRelease: isMixed && (index === 0 || flags.below(3) === 0),
+      },
     })),
     shardCount: drawOne(random, layout.length > 3 ? [1, 2, 3, 4] : [1, 1, 2]),
     replicaCount: subject === "membership"

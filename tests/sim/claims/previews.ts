@@ -133,7 +133,7 @@ async function duringFault(stage: Stage, change: () => Promise<boolean>): Promis
 }
 
 /** Repeats a failed removal. Returns false if the node remains a member, and then runs. */
-async function finishRemoval(
+export async function finishRemoval(
   stage: Stage,
   name: string,
   remove: () => Promise<boolean>,

@@ -14,6 +14,15 @@ import { checkStatus, expectGreen, loseDomain, monitorStatus } from "./green.ts"
 import { History } from "./history.ts";
 import type { EpisodeName } from "./plan.ts";
 import { addNode, drainNode, removeNode } from "./previews.ts";
+import {
+  changeFlag,
+  changeSettings,
+  checkSettings,
+  exchangeMember,
+  monitorHistory,
+  SettingsTruth,
+  upgrade,
+} from "./settings.ts";
 import { Stage } from "./stage.ts";
 import {
   failOver,
@@ -26,7 +35,9 @@ import {
 import { checkWindow, cutArchiveForLong, damageArchive } from "./window.ts";
 
 /** Each leaves a primary without faults. */
-const episodes: Readonly<Record<EpisodeName, (stage: Stage) => Promise<void>>> = {
+const episodes: Readonly<
+  Record<EpisodeName, (stage: Stage, truth: SettingsTruth) => Promise<void>>
+> = {
   "faults": strikeFaults,
   "loss of a domain": loseDomain,
   "removal": (stage) => removeNode(stage, { isDead: false }),
@@ -41,15 +52,25 @@ const episodes: Readonly<Record<EpisodeName, (stage: Stage) => Promise<void>>> =
   "clean stop": stopCleanly,
   "damage": damageArchive,
   "long archive outage": cutArchiveForLong,
+  "setting change": changeSettings,
+  "flag change": changeFlag,
+  "member exchange": exchangeMember,
+  "upgrade": upgrade,
 };
 
 /** Runs one seed, and returns the counts of its events and checks. Rejects at the first false claim. */
 export async function simulateClaims(seed: number, tell?: TellLine): Promise<FaultTable> {
   const stage = new Stage(seed, tell);
   stage.trace(JSON.stringify(stage.plan));
+  const truth = new SettingsTruth(stage);
   try {
     await stage.terminal.drive(() =>
-      Promise.race([play(stage), stage.writers.run(), monitorStatus(stage)])
+      Promise.race([
+        play(stage, truth),
+        stage.writers.run(),
+        monitorStatus(stage),
+        ...stage.plan.subject === "settings" ? [monitorHistory(stage, truth)] : [],
+      ])
     );
   } finally {
     stage.sites.all.forEach(stop);
@@ -58,10 +79,11 @@ export async function simulateClaims(seed: number, tell?: TellLine): Promise<Fau
   return stage.counts;
 }
 
-async function play(stage: Stage): Promise<void> {
+async function play(stage: Stage, truth: SettingsTruth): Promise<void> {
   const { plan, random, clock } = stage;
   stage.primary = await stage.open("first", plan.nodes);
   stage.primary.history = new History();
+  if (plan.subject === "settings") truth.noteFlags();
   await expectGreen(stage);
   await stage.primary.site.backedUp();
   await clock.sleep(1_000 + random.below(3_000));
@@ -69,7 +91,8 @@ async function play(stage: Stage): Promise<void> {
     // An early standby is left behind by the restores and recoveries that follow.
     if (plan.subject === "succession" && random.below(3) > 0) await openStandby(stage);
     stage.note(`episode: ${name}`);
-    await episodes[name](stage);
+    await episodes[name](stage, truth);
+    if (plan.subject === "settings") await checkSettings(stage, truth);
     await checkWindow(stage);
   }
   await expectGreen(stage);

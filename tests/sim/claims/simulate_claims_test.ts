@@ -8,6 +8,7 @@ const behaviors: Readonly<Record<Subject, string>> = {
   succession: "every replaced cluster is fenced as promised, and the window is exact",
   stop: "the archive is complete whenever a clean stop says so",
   archive: "the window and the status are true once damage has been read",
+  settings: "every node applies the settings that it shows, also during an upgrade",
 };
 
 for (const [subject, behavior] of Object.entries(behaviors)) {

@@ -25,6 +25,7 @@ export type Claim =
   | "safe"
   | "fenced"
   | "complete"
+  | "configured"
   | "drained"
   | "becomes drained"
   | "received"

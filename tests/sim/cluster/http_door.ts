@@ -16,6 +16,7 @@ import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import type { Scheduler } from "../time/scheduler.ts";
 import { withEtcdPort } from "./etcd/port.ts";
 import type { AccessToken } from "../../../server/config/credentials.ts";
+import { followedConfig } from "../../../server/assembly/stored_settings.ts";
 
 /** Dependencies of an application. */
 export interface DoorParts {
@@ -70,6 +71,8 @@ export function openDoor(
       checkIndexes: () => node.checkIndexes(),
       lockWaits: () => node.lockWaits(),
       indexFigures: (versions) => node.indexFigures(versions),
+      settings: node.settings,
+      reclaimableBytes: (versions) => node.reclaimableBytes(versions),
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       encryption: () => node.encryption(),
@@ -79,14 +82,17 @@ export function openDoor(
       prefixBytes: (prefixes) => node.prefixBytes(prefixes),
       prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
     },
-    config: appConfig({
-      nodeName,
-      readPolicy,
-      tokens,
-      ...parts.electionTimeoutMs && { electionTimeoutMs: parts.electionTimeoutMs },
-      slowRequestMs: Infinity,
-      workSizeBytesInFlightMax: memoryLimitBytes,
-    }),
+    config: followedConfig(
+      appConfig({
+        nodeName,
+        readPolicy,
+        tokens,
+        ...parts.electionTimeoutMs && { electionTimeoutMs: parts.electionTimeoutMs },
+        slowRequestMs: Infinity,
+        workSizeBytesInFlightMax: memoryLimitBytes,
+      }),
+      node,
+    ),
   });
   poolsOfNodes.set(node, server.memory);
   followTokens?.((renewed) => server.authenticator.renew(renewed));

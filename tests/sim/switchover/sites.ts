@@ -84,6 +84,10 @@ export interface SiteNodeOptions extends Pick<SiteOptions, "isArchiving"> {
   readonly role?: MemberRole;
   readonly zone?: string;
   readonly apiUrl?: string;
+  /** See `SimMember.open`. */
+  readonly ownRetentionMs?: number;
+  readonly ownBackupKeepMs?: number;
+  readonly isPreviousRelease?: boolean;
 }
 
 /** What the clusters share. */
@@ -240,7 +244,7 @@ export class Site {
       store: this.#storeOf(target, name),
       everyMs: archiveEveryMs,
       backlogBytesMax: 2 ** 30,
-      flags,
+      flags: { ...flags, ...options.ownBackupKeepMs && { keepMs: options.ownBackupKeepMs } },
     };
     // Nodes draw their random numbers from the count, so it is shared between the clusters.
     const own = { ...world, hub: this.hub, startCount: world.startCount++ };

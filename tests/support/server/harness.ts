@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { settingDefault } from "../../../server/config/settings.ts";
 import { equal } from "node:assert/strict";
 import {
   type AppConfig,
@@ -136,6 +137,18 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     indexFigures: () => Promise.resolve([]),
     prefixBytes: () => Promise.resolve([]),
     checkVacuum() {},
+    settings: {
+      stored: { autoReplaceAfterMs: 0 },
+      effective: (name, stored = {}) => (
+        {
+          value: stored[name] ?? settingDefault(name),
+          source: name in stored ? "cluster" : "node",
+          isKnown: true,
+        }
+      ),
+      memberValues: () => [],
+    },
+    reclaimableBytes: () => Promise.resolve(0),
     upgrade: {
       status: () => Promise.resolve(finalizedUpgrade),
       standbys: () => Promise.resolve([]),

@@ -58,7 +58,10 @@ Deno.test("a successor inherits the policy even if its first timeline never reac
   await recordWindow(store, a, 100);
   const state = { knownPast: a, began: { at: start + 50, reason: "commits_lost", origin: b } };
   const policy = new ArchivePolicy(
-    { machine: { state: promoted } } as unknown as ArchivingNode,
+    {
+      machine: { state: promoted },
+      settings: { candidates: () => [] },
+    } as unknown as ArchivingNode,
     { flags: {} } as ArchiveTarget,
     { state, commit: () => Promise.resolve() } as unknown as ArchiveClaim,
   );

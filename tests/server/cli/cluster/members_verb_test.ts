@@ -1,4 +1,4 @@
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { cli, withNode, withStub } from "../harness.ts";
 import { shortPauses } from "../../../support/short_pauses.ts";
 
@@ -262,7 +262,11 @@ Deno.test("cluster-settings without a setting shows them", async () => {
       stdout,
       /--auto-replace-after +│ 5m [^]*--split-size +│ 2\.00 GiB [^]*--split-writes +│ never /,
     );
-    deepEqual(JSON.parse((await run(["cluster-settings", "-o", "json"])).stdout), {
+    const { values, ...others } = JSON.parse(
+      (await run(["cluster-settings", "-o", "json"])).stdout,
+    );
+    ok(values.some(({ name }: { name: string }) => name === "retention"));
+    deepEqual(others, {
       autoReplaceAfterMs: 300_000,
       splitSizeBytes: 2 ** 31,
       splitSizeIsDefault: false,

@@ -22,6 +22,7 @@ import { target, TestStore } from "../../backup/archive_fixture.ts";
 
 /** The order matters for safety. Change it only for a reason that `service_order.ts` gives. */
 const serviceNames = [
+  "settings",
   "archive positions",
   "oracle",
   "router",

@@ -116,8 +116,9 @@ for (const [verb, body, want] of orders) {
   Deno.test(`the verb ${verb} takes ${JSON.stringify(body)}`, async () => {
     const h = harness();
     const response = await h.post(`/v1/admin/cluster/${verb}`, body);
-    deepEqual(await response.json(), { done: true, nodeId: null });
-    deepEqual(h.cluster.commands, [want]);
+    const { changes: _, ...result } = await response.json();
+    deepEqual(result, { done: true, nodeId: null });
+    deepEqual(h.cluster.commands, [verb === "settings" ? { ...want, author: "" } : want]);
   });
 }
 
@@ -242,7 +243,8 @@ Deno.test("give-up is answered with the shards that it recovers", async () => {
 Deno.test("GET /v1/cluster shows the number of replicas, and when shards are split", async () => {
   const h = harness();
   const read = async () => {
-    const { replicas, settings } = await (await h.send("GET", "/v1/cluster")).json();
+    const { replicas, settings: { values: _, ...settings } } =
+      await (await h.send("GET", "/v1/cluster")).json();
     return [replicas, settings];
   };
   const never = {

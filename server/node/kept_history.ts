@@ -1,0 +1,26 @@
+/**
+ * Decides whether history is kept beyond the retention period: for etcd's clients, or while a member's retention is
+ * unknown. `history_keeper.ts` then bounds it.
+ *
+ * @module
+ */
+import type { KeptHistory } from "../../sharding/shard/replica/horizon_drawing.ts";
+import type { EffectiveSettings, LiveOptions } from "./effective_settings.ts";
+
+/** Returns the version that the watermarks do not pass. It starts over whenever there is a new reason to keep history. */
+export function keptHistory(settings: EffectiveSettings): KeptHistory {
+  const history: KeptHistory = { version: Infinity };
+  settings.observe(() => {
+    const isLimitUnknown = !settings.options.isHistoryLimitKnown;
+    const isNew = history.version === Infinity || (isLimitUnknown && !history.isLimitUnknown);
+    if (budgetOf(settings.options) === 0) history.version = Infinity;
+    else if (isNew) history.version = 0;
+    history.isLimitUnknown = isLimitUnknown;
+  });
+  return history;
+}
+
+/** Returns the space that such history may take, if the disk has it. */
+export function budgetOf({ isHistoryLimitKnown, historySizeBytesMax }: LiveOptions): number {
+  return isHistoryLimitKnown ? historySizeBytesMax : Infinity;
+}
