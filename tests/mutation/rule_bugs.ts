@@ -6,6 +6,7 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const inModel = { tests: ["tests/models/links/links_test.ts"], filter: "hold the same" };
+const inSessions = { ...inModel, filter: "each change of a TTL" };
 const inTwin = (name: string) => ({ tests: [`tests/sharding/shard/conflicts/${name}_test.ts`] });
 
 /** The table. */
@@ -207,6 +208,41 @@ export const ruleBugs: readonly PlantedBug[] = [
     find: "stamp.isDerived === true || other.isDerived === true",
     replace: "false",
     ...inTwin("derived"),
+  },
+  {
+    name: "rule: a touch ranks by its own time",
+    file: "sharding/shard/conflicts/rule.ts",
+    find: "rank: base.rank + (isTied ? 1 : 0)",
+    replace: "rank: write.rank + (isTied ? 1 : 0)",
+    ...inSessions,
+  },
+  {
+    name: "rule: the winner's expiry always applies",
+    file: "sharding/shard/conflicts/lifetime.ts",
+    find: "? winnerOf(all) : all[0]",
+    replace: "? all[0] : all[0]",
+    ...inSessions,
+  },
+  {
+    name: "rule: a lost expiry is not listed",
+    file: "sharding/shard/conflicts/lifetime.ts",
+    find: "beaten: beaten.map(writeOf)",
+    replace: "beaten: []",
+    ...inSessions,
+  },
+  {
+    name: "rule: a value is dropped although its expiry may move",
+    file: "sharding/shard/conflicts/record.ts",
+    find: "links.mergeRules !== undefined && outlivesExpiry(write)",
+    replace: "false",
+    ...inSessions,
+  },
+  {
+    name: "rule: equal conditional deletes are one",
+    file: "sharding/shard/conflicts/view.ts",
+    find: "isRepeatedDelete(write, standing[0]) || ",
+    replace: "",
+    ...inSessions,
   },
   {
     name: "rule: a peer gets writes that it cannot store",

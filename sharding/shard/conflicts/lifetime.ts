@@ -6,7 +6,8 @@
  * extends the key never overrides a later expiry.
  *
  * ```
- * "~" flags "." identity "." version "." rank of the change | of a touch: "." identity "." version of its value
+ * "~" flags | unless they are the write's own: "." identity "." version "." rank of the change
+ *           | of a touch: "." identity "." version of its value
  * ```
  *
  * The numbers are in base 36, and the text is the write's `root`. Release 0.6.0 stores and relays it, and ignores it
@@ -58,24 +59,29 @@ const flagFlexible = 0x08;
 const flagContested = 0x10;
 const flagUpdate = 0x20;
 const mark = "~";
-const pattern = /^~[0-9a-z]+(\.[0-9a-z]+){3}((\.[0-9a-z]+){2})?$/;
+const pattern = /^~[0-9a-z]+((\.[0-9a-z]+){3}((\.[0-9a-z]+){2})?)?$/;
+
+/** The `root` of an amount that has kept the expiry of its counter. */
+export const inheritedLifetime: string = mark + (flagShared | flagFlexible).toString(36);
 
 /** Returns the `root` of a write with a lifetime. It has at most 61 characters. */
-export function lifetimeText(lifetime: Lifetime): string {
+export function lifetimeText(lifetime: Lifetime, write: Stamp): string {
   const { change, origin, isShared, isFlexible, isContested, isUpdate } = lifetime;
   const flags = changeKinds.indexOf(change.kind) | (isShared ? flagShared : 0) |
     (isFlexible ? flagFlexible : 0) | (isContested ? flagContested : 0) |
     (isUpdate ? flagUpdate : 0);
+  if (origin === undefined && byRank(change, write) === 0) return mark + flags.toString(36);
   const numbers = [flags, change.identity, change.version, change.rank];
   if (origin !== undefined) numbers.push(origin.identity, origin.version);
   return mark + numbers.map((number) => number.toString(36)).join(".");
 }
 
-/** Returns the lifetime of a write; undefined for a plain put, a delete, a counter and any write of release 0.6.0. */
-export function lifetimeOf({ root }: Write): Lifetime | undefined {
+/** Returns the lifetime of a write; undefined if it needs none, and for any write of release 0.6.0. */
+export function lifetimeOf(write: Write): Lifetime | undefined {
+  const { root } = write;
   if (root === undefined || !pattern.test(root)) return undefined;
-  const [flags, identity, version, rank, ...origin] = root.slice(mark.length).split(".")
-    .map((digits) => parseInt(digits, 36));
+  const [flags, identity = write.identity, version = write.version, rank = write.rank, ...origin] =
+    root.slice(mark.length).split(".").map((digits) => parseInt(digits, 36));
   return {
     change: { identity, version, rank, kind: changeKinds.at(flags & kindMask) ?? "set" },
     isShared: (flags & flagShared) !== 0,
@@ -94,9 +100,11 @@ export function changeOf(write: Write): ExpiryChange {
 
 /** Returns whether a record has to retain the value of a write after its expiry, which may still move. */
 export function outlivesExpiry(write: Write): boolean {
-  if (write.root === undefined || expiryOfWrite(write) === Infinity) return false;
-  const lifetime = lifetimeOf(write);
-  return lifetime !== undefined && lifetime.isFlexible && lifetime.isShared;
+  const { root } = write;
+  if (!root?.startsWith(mark) || expiryOfWrite(write) === Infinity) return false;
+  // This runs for every stored write, so it parses only the flags.
+  const flags = parseInt(root.slice(mark.length, mark.length + 2), 36);
+  return (flags & flagShared) !== 0 && (flags & flagFlexible) !== 0;
 }
 
 /**
@@ -138,7 +146,17 @@ export function mergedExpiryOf(standing: readonly Write[]): MergedExpiry | undef
 export function hasMovedExpiry(writes: readonly Write[]): boolean {
   if (writes.length < 2) return false;
   const standing = writes.filter(({ isAmount }) => !isAmount).sort(byRank);
-  return (mergedExpiryOf(standing)?.moved.length ?? 0) > 0;
+  const expiry = mergedExpiryOf(standing);
+  if (expiry !== undefined && expiry.moved.length > 0) return true;
+  return standing.length > 0 && writes.some((write) => isRenewedBy(write, standing[0]));
+}
+
+/** Returns whether an amount has inherited an expiry that a renewal of its counter has postponed without seeing it. */
+export function isRenewedBy(amount: Write, top: Write): boolean {
+  if (!amount.isAmount || !outlivesExpiry(amount)) return false;
+  const at = expiryOfWrite(amount);
+  return (top.kind === "sum" || lifetimeOf(top)?.origin !== undefined) && top.version < at &&
+    at < expiryOfWrite(top) && top.noted?.get(amount.birth ?? "")?.version !== amount.version;
 }
 
 /** Returns the write that gave a write its value. */

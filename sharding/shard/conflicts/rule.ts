@@ -11,14 +11,20 @@ import { ByteWriter } from "../../../storage/env/mod.ts";
 import { encodeHead, expiresAtOf, valueContentType } from "../model/value.ts";
 import { accumulate, type Count, countEnvelope, countOf, isSameType } from "./count.ts";
 import { isExtendedJson } from "./document.ts";
-import { changeOf, type ExpiryChange, lifetimeOf, lifetimeText, originOf } from "./lifetime.ts";
+import {
+  changeOf,
+  type ExpiryChange,
+  inheritedLifetime,
+  lifetimeOf,
+  lifetimeText,
+  originOf,
+} from "./lifetime.ts";
 import { fieldsOf } from "./merge.ts";
 import type { MergeRules } from "./settings.ts";
 import {
   byRank,
   expiryOfWrite,
   isOutdone,
-  isOver,
   isSameValue,
   noteOf,
   type View,
@@ -103,7 +109,7 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
   const surplus = view.lost.filter((one) => !one.isAmount && !decided.includes(one))
     .sort(byRank).slice(lostCountMax);
   const droppedCount = surplus.length;
-  const ended = before.filter((one) => one.isAmount && isOver(one, version));
+  const ended = view.expired ?? [];
   // A running amount is never removed, only noted: its cluster may go on with it.
   let writes = before.filter((one) =>
     one.isAmount
@@ -188,7 +194,7 @@ function withLifetime(
     isContested: lost.length > 0,
     isUpdate: isTouch ? lifetimeOf(base)?.isUpdate === true : intent?.kind === "derived",
     origin: !isTouch ? undefined : isMixed ? write : originOf(base),
-  });
+  }, write);
   if (!isTouch) return { ...write, root };
   const isTied = lost.some(({ rank }) => rank === base.rank);
   return { ...write, root, rank: base.rank + (isTied ? 1 : 0) };
@@ -206,7 +212,7 @@ function pastOf(writes: readonly Write[], ownIdentity: number): Seen | undefined
 function nextAmount(
   own: Write | undefined,
   local: LocalWrite & { readonly envelope: Uint8Array; readonly delta: Count },
-  { base, ending }: View,
+  { base, ending, envelope: shown }: View,
 ): Write {
   const { identity, version, envelope, writer } = local;
   const name = { identity, version, isAmount: true };
@@ -214,11 +220,16 @@ function nextAmount(
   const isExact = (local.isExact || own?.isExact) && typeof local.delta !== "bigint";
   const amount = accumulate(own ? countOf(own.envelope) ?? 0 : 0, local.delta, isExact);
   const deletes = base === undefined ? ending : [];
+  const rank = Math.max(version + local.correctionMicros, (own?.rank ?? 0) + 1);
+  const at = expiryOfWrite({ envelope });
+  const isInherited = local.mergeRules === "shared" && at !== Infinity && shown !== undefined &&
+    at === expiryOfWrite({ envelope: shown });
   return {
     ...name,
     ...exactIf(isExact),
+    ...isInherited && { root: inheritedLifetime },
     kind: "add",
-    rank: Math.max(version + local.correctionMicros, (own?.rank ?? 0) + 1),
+    rank,
     birth,
     floor: own && noteOf(own, deletes),
     envelope: countEnvelope(amount, {

@@ -45,6 +45,7 @@ import {
 import {
   changeOf,
   isDelete,
+  isRenewedBy,
   isTouchBeneath,
   lifetimeOf,
   type MergedExpiry,
@@ -77,6 +78,8 @@ export interface View {
   readonly expiry?: MergedExpiry;
   /** Those of `lost` that have lost only their expiry. */
   readonly outlived?: readonly Write[];
+  /** The amounts of `shown` that are over. */
+  readonly expired?: readonly Write[];
 }
 
 const none: readonly Write[] = [];
@@ -135,9 +138,12 @@ export function viewOf(writes: readonly Write[], now: number, { mergeRules }: Me
   const amounts = writes.filter(({ isAmount }) => isAmount)
     .sort((left, right) => left.identity - right.identity || left.version - right.version);
   const running: Write[] = [];
+  const expired: Write[] = [];
   for (const amount of amounts) {
     const isAlone = run.length <= 1 || !isSameType(amount.envelope, run[0].envelope);
-    if (isOver(amount, now)) shown.push(amount);
+    const isRenewed = mergeRules !== undefined && base !== undefined && isRenewedBy(amount, base) &&
+      isSameType(amount.envelope, base.envelope);
+    if (isOver(amount, now) && !isRenewed) expired.push(amount);
     else if (isOutdone(amount, amounts)) lost.push(amount);
     else if (!isAlone || !isSpent(amount, ending)) running.push(amount);
   }
@@ -167,11 +173,12 @@ export function viewOf(writes: readonly Write[], now: number, { mergeRules }: Me
     top,
     base,
     ending,
-    shown: [...shown, ...counted],
+    shown: [...shown, ...expired, ...counted],
     lost,
     merge,
     expiry,
     outlived,
+    expired,
   };
 }
 

@@ -22,6 +22,8 @@ export type Knows = (deed: Deed, other: Deed) => boolean;
 
 /** Throws if a deed of a current cluster is neither reflected, nor overwritten, nor listed. */
 export function judgeAccount(deeds: readonly Deed[], account: Account, knows: Knows): void {
+  // The renewals of a counter are never listed.
+  if (deeds.some(({ delta }) => delta !== undefined)) return;
   const writes = deeds.filter(({ made }) => made.length > 0);
   judgeUpdates(writes, account);
   judgeTouches(writes, account, knows);

@@ -42,6 +42,7 @@ export const sessions = [
   ["word", "touch", "touch", "checked word", "delete", "decide"],
   ["constant", "checked constant", "checked constant", "touch", "delete", "checked delete"],
   ["document", "patch", "patch", "touch", "touch"],
+  ["add", "add", "touch", "touch", "number"],
   ["document", "patch", "patch", "touch", "checked delete", "word", "decide"],
 ] as const;
 

@@ -186,6 +186,27 @@ Deno.test("A patch keeps the TTL that another site has changed, also once its ow
   }
 });
 
+Deno.test("An increment lasts as long as its counter, which another site has touched", async () => {
+  await using all = await linked({ east: {}, west: {} });
+  const [east, west] = all.sites.values();
+  const add = (key: string): Mutation => ({ op: "add", key, operand: 5 });
+  const keys = ["set", "added"];
+  await commit(east, keys.map((key) => set(key, 10, 3 * secondMicros)));
+  await commit(east, [add("added")]);
+  let touchedAt = 0;
+  await apart(
+    all,
+    async () => touchedAt = await commit(east, keys.map((key) => touch(key, hourMicros))),
+    () => commit(west, keys.map(add)),
+  );
+  deepEqual(await outcome(all, "set"), [15, touchedAt + hourMicros, 0]);
+  deepEqual(await outcome(all, "added"), [20, touchedAt + hourMicros, 0]);
+  await commit(west, keys.map(add));
+  await all.settled();
+  deepEqual(await outcome(all, "set"), [20, touchedAt + hourMicros, 0]);
+  deepEqual(await outcome(all, "added"), [25, touchedAt + hourMicros, 0]);
+});
+
 Deno.test("Of two touches the longer applies, and a shortening that loses is listed", async () => {
   await using all = await linked({ east: {}, west: {} });
   const [east, west] = all.sites.values();
