@@ -4,6 +4,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
+import type { StoredValue } from "../../../server/node/mod.ts";
 import { groupDirectory } from "../../../sharding/cluster/directory/data_folder.ts";
 import type { Conflict } from "../../../sharding/shard/conflicts/conflicts.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
@@ -32,10 +33,8 @@ import { shardProgress } from "../../support/server/node_inspection.ts";
 export interface Reading {
   readonly site: string;
   readonly version: number;
-  readonly values: ReadonlyMap<
-    string,
-    { readonly text: string | null; readonly expiresAt?: number }
-  >;
+  readonly isPrevious: boolean;
+  readonly values: ReadonlyMap<string, StoredValue & { readonly text: string | null }>;
   readonly conflicts: ReadonlyMap<string, readonly Conflict[]>;
 }
 
@@ -49,6 +48,7 @@ export function readSite(site: Site): Promise<Reading> {
     const { conflicts } = await database.read("conflicts", question, { ...options, at: version });
     return {
       site: site.name,
+      isPrevious: site.plan.isPrevious === true,
       version,
       values: new Map(entries.map((one) => [one.key, { ...one, text: textOf(one) }])),
       conflicts: Map.groupBy(conflicts, ({ key }) => key),
@@ -70,7 +70,10 @@ export async function whyNotAgreed(stage: Stage): Promise<string | undefined> {
       .map(({ key }) => key),
   );
   const written = new Set(history.writes.map(({ key }) => key));
-  const keys = new Set([...written, ...readings.flatMap(({ values }) => [...values.keys()])]);
+  const keys = new Set([
+    ...written,
+    ...readings.flatMap(({ values, conflicts }) => [...values.keys(), ...conflicts.keys()]),
+  ]);
   for (const key of keys) {
     for (const reading of readings) {
       const { site, version, values, conflicts } = reading;
@@ -84,13 +87,20 @@ export async function whyNotAgreed(stage: Stage): Promise<string | undefined> {
       if (why !== undefined) return `${why}\n${readings.map((one) => lineOf(one, key)).join("\n")}`;
       const other = readings.find((one) =>
         sources.has(one.site) && sourcesOf(plan, one.site, key).has(site) &&
-        factsOf(one, key) !== factsOf(reading, key)
+        !agree([one, reading], key)
       );
       if (other === undefined || between.has(key)) continue;
       return `Clusters differ in ${key}:\n${lineOf(reading, key)}\n${lineOf(other, key)}`;
     }
   }
   return await whyNotChecked(stage, between);
+}
+
+/** The previous release shows the same values, but lists fewer conflicts. */
+function agree([one, other]: readonly Reading[], key: string): boolean {
+  if (one.isPrevious === other.isPrevious) return factsOf(one, key) === factsOf(other, key);
+  const [left, right] = [one, other].map(({ values }) => values.get(key));
+  return left?.text === right?.text && left?.expiresAt === right?.expiresAt;
 }
 
 function factsOf({ values, conflicts }: Reading, key: string): string {

@@ -6,7 +6,14 @@
 import { ok } from "node:assert/strict";
 import type { LinkView } from "../../../server/node/mod.ts";
 import { drawOne } from "../configuration/configuration.ts";
-import { homedPrefix, type LinkPlan, mergedPrefix, prefixes, sourcesOf } from "./plan.ts";
+import {
+  homedPrefix,
+  keptPrefix,
+  type LinkPlan,
+  mergedPrefix,
+  prefixes,
+  sourcesOf,
+} from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
 import { siteOf, type Stage } from "./stage.ts";
 import { eventually } from "./world.ts";
@@ -93,11 +100,11 @@ export async function setPolicies(stage: Stage): Promise<void> {
   const { sites, random, plan } = stage;
   if (plan.links.some(({ direction }) => direction !== "both")) return;
   const [site, { name: home }] = [drawOne(random, sites), drawOne(random, sites)];
-  const changes = [{ prefix: mergedPrefix, policy: "merge" }, {
-    prefix: homedPrefix,
-    policy: "home",
-    home,
-  }];
+  const changes = [
+    { prefix: mergedPrefix, policy: "merge" },
+    { prefix: keptPrefix, policy: "both" },
+    { prefix: homedPrefix, policy: "home", home },
+  ];
   for (const change of changes) {
     ok(await askPolicies(site, change), `${site.name} does not take ${JSON.stringify(change)}`);
   }

@@ -11,9 +11,9 @@
  * - While a link is added or removed, or resumes after a restore or rollback, any write may win and
  *   transactions may arrive in parts. They may also after a truncated log, a long outage or a start
  *   that missed a peer.
- * - While a link is missing, clients use no counters, merges or home policy. Then, after an outage
- *   longer than deletes are retained, and when a one-way link resynchronizes, a delete may be
- *   unlisted and a write that it has not observed may survive.
+ * - While a link is missing, clients use no counters, merges or home policy. Then, and when a
+ *   one-way link resynchronizes, a delete may be unlisted and a write that it has not observed may
+ *   survive.
  * - A restore or rollback may lose unreplicated writes, and counter resets, fields and homes may
  *   conflict.
  * - Clusters differ in a key whose expiry lies between their clocks.

@@ -21,6 +21,8 @@ export interface SitePlan extends CommonOptions {
   readonly isPlaced: boolean;
   /** All its clocks are wrong by so much. */
   readonly aheadMs: number;
+  /** Set if it stays at the previous peer protocol, and so follows the merge rules of the previous release. */
+  readonly isPrevious?: boolean;
 }
 
 /** A link, as the cluster that has the address of the other sees it. */
@@ -57,8 +59,9 @@ export const prefixes = ["p/", "q/"] as const;
 /** No link has it, unless it has all keys. */
 export const unlinkedPrefix = "unlinked/";
 
-/** Keys under the policies `merge` and `home`, if all links go both ways. */
+/** Keys under the policies `merge`, `both` and `home`, if all links go both ways. */
 export const mergedPrefix = "p/merged/";
+export const keptPrefix = "p/kept/";
 export const homedPrefix = "p/homed/";
 
 /** Limits that no run reaches. */
@@ -110,8 +113,11 @@ export function drawPlan(random: Random): Plan {
     [one("restore", "set back", "remove and add"), one("set back", "remove and add")],
   ).filter((upset) => !hasQueue || upset === "remove and add");
   const isAway = upsets.includes("long absence") && random.below(2) === 0;
+  const releases = random.fork("releases");
+  const hasPrevious = isLossless({ links, upsets }) && releases.below(3) === 0;
+  const previous = hasPrevious ? drawOne(releases, sites) : undefined;
   return {
-    sites,
+    sites: sites.map((site) => site === previous ? { ...site, isPrevious: true } : site),
     links,
     upsets,
     logSizeBytesMax: random.below(4) === 0 ? 1_000 : wide.logSizeBytesMax,
@@ -124,6 +130,12 @@ export function drawPlan(random: Random): Plan {
       keysPerTransactionMax: { max: 6 },
     }),
   };
+}
+
+/** Returns whether every write reaches every cluster, over links that are never removed. */
+export function isLossless({ links, upsets }: Pick<Plan, "links" | "upsets">): boolean {
+  return links.every(({ direction }) => direction === "both") &&
+    upsets.every((upset) => upset === "long absence");
 }
 
 /** Returns the clusters whose writes of a key come to one, with itself. */

@@ -6,6 +6,7 @@
  * 3. Faults strike the way between the clusters, their nodes, and their pasts (`faults.ts`). A client moves
  *    between the clusters with its session (`traveller.ts`).
  * 4. Within 10 s of the healing all agree with each other and with the oracle (`judge.ts`), and stay so.
+ *    Every write of `mixed_writes.ts` is accounted for, also beside a site of the previous release.
  * 5. Some conflicts are decided in one cluster, and end in all.
  *
  * Some seeds also run a queue in all clusters, and end with the loss of one (`linked_queue.ts`).
@@ -22,9 +23,10 @@ import { Clients, textOf } from "./clients.ts";
 import { type Fault, siteFaults, upsets, wayFaults } from "./faults.ts";
 import { judgeTrees, readSite, whyNotAgreed } from "./judge.ts";
 import { LinkedQueue } from "./linked_queue.ts";
+import { MixedWrites } from "./mixed_writes.ts";
 import { addLink, linksOf, setPolicies, settle, tendLinks } from "./operator.ts";
 import { whyNotGone } from "./oracle.ts";
-import { drawPlan, type Plan, sourcesOf, wide } from "./plan.ts";
+import { drawPlan, isLossless, type Plan, sourcesOf, wide } from "./plan.ts";
 import { Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { Traveller } from "./traveller.ts";
@@ -77,10 +79,13 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     await setPolicies(stage);
     if (plan.hasFieldAdds) await Promise.all(sites.map(enableUpdates));
     await judgeEchoes(stage, clients);
-    const traveller = new Traveller(stage);
-    await traveller.begin();
+    // Beside the previous release, sessions have no tags.
+    const traveller = plan.sites.some((site) => site.isPrevious) ? undefined : new Traveller(stage);
+    await traveller?.begin();
     stage.isBusy = true;
-    running.push(traveller.run(() => isOver));
+    if (traveller) running.push(traveller.run(() => isOver));
+    const mixed = new MixedWrites(stage);
+    if (isLossless(plan)) running.push(...[1, 2].map(() => mixed.run(() => isOver)));
     const stopQueue = queue?.start();
     await strike(stage);
     isOver = true;
@@ -95,6 +100,7 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     await eventually(stage, 0, () => whyNotAgreed(stage));
     await Promise.all(sites.map((site) => clients.look(site)));
     equal(whyNotGone(history), undefined);
+    await eventually(stage, 0, () => mixed.whyNotAccounted());
     await decide(stage);
     await Promise.all(sites.map((site) => judgeTrees(stage, site)));
     await queue?.loseCluster();

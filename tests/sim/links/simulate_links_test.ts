@@ -41,6 +41,25 @@ Deno.test(
   }),
 );
 
+// Guarantee: REP-2
+for (const isPrevious of [false, true]) {
+  Deno.test(
+    `every write applies, is overwritten or is listed, ${
+      isPrevious ? "beside the previous release" : "under faults"
+    }`,
+    { ignore: !isLongRun },
+    withShare(1, async (share) => {
+      const small = sites.map((site, place) => (
+        { ...site, nodeCount: 1, retentionMs: 15_000, isPrevious: isPrevious && place === 1 }
+      ));
+      for (const seed of share.of(numbersTo(50))) {
+        const { counts } = await simulateLinks(seed, { plan: { ...plan, sites: small } });
+        ok((counts.get("keys accounted") ?? 0) > 10);
+      }
+    }),
+  );
+}
+
 // Guarantee: REP-4
 Deno.test(
   "a job of a linked queue has one effect, also if a cluster whose clock is an hour behind adopts it",

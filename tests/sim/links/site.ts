@@ -4,6 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import { restoreFolder } from "../../../server/node/lifecycle.ts";
 import { LinkError, type Node, ShardError } from "../../../server/node/mod.ts";
@@ -81,6 +82,7 @@ export class Site {
       addressOf: () => undefined,
       common: { ...plan, isRoomy: true },
       latencyMs: 0.2,
+      ...plan.isPrevious && { isPinned: true, protocolVersion: protocolVersionMin },
       shardCount: plan.shardCount,
       archive: archive && { target: () => archive },
       links: (member, clock) => ({

@@ -83,6 +83,8 @@ export class Traveller {
   async #get(write: Write): Promise<void> {
     // Tags end with a cluster's last link, and with them the guarantee.
     const isCovered = !this.#mayUnlink || !this.#db.session.endsWith("0000");
+    // A later read may tag the session at another cluster, without bringing the write back.
+    if (!isCovered) this.#write = undefined;
     await this.#call(async (db) => {
       const value = await db.get(write.key, this.#drawConsistency());
       if (isCovered) this.#judge(write, value);
