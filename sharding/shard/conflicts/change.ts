@@ -156,6 +156,7 @@ export function writesOver(
     isMerging: policyOf(links, write.key)?.kind === "merge",
     isExact: links.isExact,
     mergeRules: links.mergeRules,
+    name: links.name,
   };
   const outcome = written(before.writes, local);
   return treeWrites(write.key, { before, outcome, isLocal: true }, context);

@@ -20,7 +20,6 @@ import {
   originOf,
 } from "./lifetime.ts";
 import { fieldsOf } from "./merge.ts";
-import type { MergeRules } from "./settings.ts";
 import {
   byRank,
   expiryOfWrite,
@@ -29,6 +28,7 @@ import {
   noteOf,
   type View,
   viewOf,
+  type ViewRules,
 } from "./view.ts";
 import { covers, isSameName, nameText, type Seen, type Write, type WriteName } from "./write.ts";
 
@@ -44,7 +44,7 @@ export interface Intent {
 }
 
 /** A write by a client of this cluster. */
-export interface LocalWrite extends MergeRules {
+export interface LocalWrite extends ViewRules {
   /** The value that it leaves; undefined for a delete. */
   readonly envelope: Uint8Array | undefined;
   readonly intent?: Intent;

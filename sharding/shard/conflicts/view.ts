@@ -30,6 +30,7 @@ import {
   valueExpiry,
   valueWriter,
   withExpiry,
+  writerNames,
 } from "../model/value.ts";
 import {
   accumulate,
@@ -53,7 +54,7 @@ import {
   outlivesExpiry,
 } from "./lifetime.ts";
 import { type Merge, mergeOf } from "./merge.ts";
-import type { MergeRules } from "./settings.ts";
+import type { LinkSettings, MergeRules } from "./settings.ts";
 import { byRank, expiryOfWrite, hadLost, nameText, type Note, type Write } from "./write.ts";
 
 export { byRank, expiryOfWrite };
@@ -82,6 +83,9 @@ export interface View {
   readonly expired?: readonly Write[];
 }
 
+/** The settings that a view depends on. `name` is that of this cluster, whose own writes do not name it. */
+export type ViewRules = MergeRules & Partial<Pick<LinkSettings, "name">>;
+
 const none: readonly Write[] = [];
 
 /** Tells whether a write has expired: here, or in a cluster that has passed it on without its value. */
@@ -91,7 +95,7 @@ export function isOver(write: Write, now: number): boolean {
 }
 
 /** Returns the view of some writes. */
-export function viewOf(writes: readonly Write[], now: number, { mergeRules }: MergeRules): View {
+export function viewOf(writes: readonly Write[], now: number, rules: ViewRules): View {
   if (writes.length === 1 && !writes[0].isAmount) {
     const [top] = writes;
     const base = top.kind === "none" || isOver(top, now) ? undefined : top;
@@ -99,6 +103,7 @@ export function viewOf(writes: readonly Write[], now: number, { mergeRules }: Me
   }
   const standing = writes.filter(({ isAmount }) => !isAmount).sort(byRank);
   const top = standing.at(0);
+  const { mergeRules } = rules;
   const expiry = mergeRules && mergedExpiryOf(standing);
   const hasEnded = (write: Write) =>
     write.kind !== "none" && expiry?.moved.includes(write) ? expiry.at <= now : isOver(write, now);
@@ -118,9 +123,14 @@ export function viewOf(writes: readonly Write[], now: number, { mergeRules }: Me
   const shown: Write[] = [];
   const lost: Write[] = [];
   const outlived: Write[] = [];
-  for (const write of standing) {
+  for (const [place, write] of standing.entries()) {
     const isRoot = nameText(write) === top?.root;
-    const isBeneath = expiry !== undefined && isTouchBeneath(write, standing[0]);
+    const isBeneath = expiry !== undefined && isTouchBeneath(write, standing[0]) &&
+      !hadLost(write, standing);
+    if (mergeRules && standing.slice(0, place).some((one) => isDuplicate(write, one, rules))) {
+      shown.push(write);
+      continue;
+    }
     const isRepeated = mergeRules !== undefined && !isBeneath &&
       (isRepeatedDelete(write, standing[0]) || isRepeatedDocument(write, merge?.parts ?? none));
     const isShown = !isRepeated && (
@@ -243,6 +253,14 @@ function isSame(write: Write, value: Write | undefined): boolean {
 function isRedundant(write: Write, value: Write | undefined): boolean {
   const isDerived = value !== undefined && (write.isDerived || value.isDerived);
   return isSame(write, value) && (!isDerived || write.kind === "sum");
+}
+
+/** Returns whether two writes are one, which its cluster has sent again under a new identity after a rollback. */
+function isDuplicate(write: Write, other: Write, { name }: ViewRules): boolean {
+  const clusterOf = ({ envelope }: Write) =>
+    writerNames(valueWriter(envelope, 0, envelope.length)).cluster ?? name;
+  return write.version === other.version && write.rank === other.rank &&
+    isSameValue(write.envelope, other.envelope) && clusterOf(write) === clusterOf(other);
 }
 
 /** Returns whether a write has shortened a TTL. If that has lost, it stays listed for as long as the key lives. */
