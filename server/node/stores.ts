@@ -90,8 +90,8 @@ export interface Stores {
   readonly archived: ArchivePositions;
   /** `history_keeper.ts` advances it. */
   readonly history: KeptHistory;
-  /** The shards on other nodes, as the trees here need them. Set once the router is there. */
-  readonly elsewhere: { current: Elsewhere };
+  /** Lets VACUUM consider the shards on other nodes. Until then, a node with placed shards discards nothing. */
+  useRemoteShards(view: Elsewhere): void;
 }
 
 /** Facts about placed shards, and about the nodes that read them. */
@@ -161,13 +161,11 @@ export async function openStores(
     if (version > newestVersion) newestVersion = version;
   };
   const { serving, coming, placed } = heldShards(identity);
-  const elsewhere: Stores["elsewhere"] = {
-    current: placed === undefined
-      ? { heldVersion: Infinity, closedVersion: undefined }
-      : { heldVersion: 0, closedVersion: 0 },
-  };
+  let elsewhere: Elsewhere = placed === undefined
+    ? { heldVersion: Infinity, closedVersion: undefined }
+    : { heldVersion: 0, closedVersion: 0 };
   const closedEverywhere = (): number => {
-    const { closedVersion } = elsewhere.current;
+    const { closedVersion } = elsewhere;
     if (closedVersion !== undefined) return closedVersion;
     let least = Infinity;
     for (const { replica } of open) {
@@ -233,7 +231,7 @@ export async function openStores(
       isTarget,
       heldInServing,
       onVersion,
-      heldInCluster: () => elsewhere.current.heldVersion,
+      heldInCluster: () => elsewhere.heldVersion,
     });
     onVersion(replica.lastVersion);
     replica.isServing = isServing;
@@ -283,7 +281,9 @@ export async function openStores(
     oracle,
     archived,
     history,
-    elsewhere,
+    useRemoteShards(view: Elsewhere): void {
+      elsewhere = view;
+    },
     openTree,
     closeTree,
     removeTree,

@@ -119,6 +119,10 @@ export interface ArchivingNode extends ClusterNode, ArchivedData {
   writtenBytes(): number;
   /** Returns the leaders of all shards, wherever they are. */
   leaders(): readonly ShardLeader[];
+}
+
+/** Decides whether the archivers may upload. Fencing and the standby provide it, and both are built over the archives. */
+export interface UploadAuthority {
   /** Tells whether the cluster's role lets it archive. */
   ownsTimeline(): boolean;
   /** Returns a store that refuses uploads once the timeline has a successor. */

@@ -21,14 +21,14 @@ import {
 import { withCallTimeout } from "../abortable_store.ts";
 import { eventOf } from "../archive_event.ts";
 import { changeArchive } from "./archive_claim.ts";
-import type { ArchiveTarget, ArchivingNode } from "./archive_context.ts";
+import type { ArchiveTarget, ArchivingNode, UploadAuthority } from "./archive_context.ts";
 import type { ArchiveTargets } from "./archive_targets.ts";
 import { newTimelineName } from "./log_shipping.ts";
 import { containsTimeline } from "./mount_check.ts";
 
 /** Dependencies of an {@linkcode ArchiverElection}. */
 export interface ElectionConfig {
-  readonly node: ArchivingNode;
+  readonly node: ArchivingNode & UploadAuthority;
   readonly archive: ArchiveTarget;
   /** All archives of this node. */
   readonly targets: ArchiveTargets;

@@ -31,6 +31,7 @@ import {
   type ArchivingNode,
   isAnyDiskFull,
   newestAppliedVersion,
+  type UploadAuthority,
 } from "./archive_context.ts";
 import { flushArchive, type FlushProgress, type FlushRequest } from "./archive_flush.ts";
 import type { ArchiveNews } from "./archive_jobs.ts";
@@ -64,7 +65,6 @@ export type ArchiveAdmin = Omit<
 export class Archives {
   readonly #config: ArchivingNode;
   readonly #targets: ArchiveTargets;
-  readonly #shared: Omit<ArchiverConfig, "archive">;
   readonly #archivers = new Map<ArchiveTarget, Archiver>();
   readonly #backlogCheck: PeriodicTask;
   readonly #redundancy: ArchiverRedundancy;
@@ -72,25 +72,15 @@ export class Archives {
   readonly #jobPoll: PeriodicTask;
   readonly #observers: (() => void)[] = [];
   readonly #stopping = new AbortController();
+  /** What all archivers have in common. Undefined until `start`. */
+  #shared: Omit<ArchiverConfig, "archive"> | undefined;
   /** The removal of archivers and directories that are no longer needed. */
   #cleanup: Promise<unknown> = Promise.resolve();
 
   constructor(config: ArchivingNode) {
-    const { machine: { state }, placed, clock, time } = config;
-    const newestVersion = (): number => newestAppliedVersion(config);
-    const totalBytes = (): number =>
-      Math.max(config.writtenBytes(), placed?.others.writtenBytes ?? 0);
-    const changeTimes = state.archives.map(({ atMicros }) => atMicros);
+    const { clock } = config;
     this.#config = config;
     this.#targets = new ArchiveTargets(config);
-    this.#shared = {
-      node: config,
-      targets: this.#targets,
-      onVerdict: (): void => this.#onVerdict(),
-      written: new WrittenBytes({ newestVersion, totalBytes }),
-      startedMicros: Math.max(clock.wallMicros(), time.wallMicros(), ...changeTimes),
-      startupVersionMax: Math.max(state.windowEnd, newestVersion() + windowMicros),
-    };
     this.#redundancy = new ArchiverRedundancy(config, this.#targets);
     this.#redundancyCheck = new PeriodicTask({
       clock,
@@ -119,8 +109,10 @@ export class Archives {
     });
   }
 
-  start(): void {
+  /** The node's shards must be open, because this notes their newest version. */
+  start(authority: UploadAuthority): void {
     const { machine, calls, metaGroup } = this.#config;
+    this.#shared = this.#sharedConfig(authority);
     calls.handle(archivingKind, metaGroup, (target) => Promise.resolve(this.#isWorking(target)));
     machine.observe(() => this.#updateArchivers());
     this.#updateArchivers();
@@ -247,7 +239,7 @@ export class Archives {
 
   /** Returns the archives of this node from which the cluster is not known to be restorable, for lack of a backup. */
   awaitingBackup(): readonly string[] {
-    if (!this.#config.ownsTimeline()) return [];
+    if (!this.#ownsTimeline) return [];
     return this.targets().map(({ target }) => target).filter((target) => {
       const work = this.#archiverOf(target)?.work;
       if (work === undefined) return (archiveOf(this.states(), target)?.epoch ?? 0) === 0;
@@ -269,11 +261,11 @@ export class Archives {
 
   /** Resolves once each of `targets` has an archiver, or at the deadline. */
   claimed({ deadlineMs }: Deadline): Promise<void> {
-    const { identity: { nodeId }, ownsTimeline } = this.#config;
+    const { nodeId } = this.#config.identity;
     const isClaimed = ({ target }: ArchiveTarget): boolean =>
       this.#archiverOf(target)?.work !== undefined ||
       (archiveOf(this.states(), target)?.archiverId ?? nodeId) !== nodeId;
-    return this.#until(() => !ownsTimeline() || this.targets().every(isClaimed), deadlineMs);
+    return this.#until(() => !this.#ownsTimeline || this.targets().every(isClaimed), deadlineMs);
   }
 
   /**
@@ -389,8 +381,29 @@ export class Archives {
   }
 
   /** Passes on a change of the meta state, and starts or stops the archiver of an adopted archive. */
+  #sharedConfig(authority: UploadAuthority): Omit<ArchiverConfig, "archive"> {
+    const config = this.#config;
+    const { machine: { state }, placed, clock, time } = config;
+    const newestVersion = (): number => newestAppliedVersion(config);
+    const totalBytes = (): number =>
+      Math.max(config.writtenBytes(), placed?.others.writtenBytes ?? 0);
+    const changeTimes = state.archives.map(({ atMicros }) => atMicros);
+    return {
+      node: { ...config, ...authority },
+      targets: this.#targets,
+      onVerdict: (): void => this.#onVerdict(),
+      written: new WrittenBytes({ newestVersion, totalBytes }),
+      startedMicros: Math.max(clock.wallMicros(), time.wallMicros(), ...changeTimes),
+      startupVersionMax: Math.max(state.windowEnd, newestVersion() + windowMicros),
+    };
+  }
+
+  get #ownsTimeline(): boolean {
+    return this.#shared?.node.ownsTimeline() === true;
+  }
+
   #updateArchivers(): void {
-    if (this.#stopping.signal.aborted) return;
+    if (this.#shared === undefined || this.#stopping.signal.aborted) return;
     const isInUse = (archive: ArchiveTarget): boolean =>
       this.#targets.get(archive.target) === archive;
     for (const [archive, archiver] of this.#archivers) {
@@ -499,7 +512,7 @@ export class Archives {
   /** Forgets the archives that have no archiver and too large a backlog. Never rejects. */
   async #forgetAbandoned(): Promise<void> {
     const { shards, placed, clock, logger } = this.#config;
-    this.#shared.written.sample();
+    this.#shared?.written.sample();
     // One node checks for all. Once shards are placed, the disks differ, so every leader checks its own.
     const responsible = placed?.isPlaced === true ? shards() : shards().slice(0, 1);
     if (!responsible.some(({ group }) => group.isLeader)) return;
@@ -522,7 +535,7 @@ export class Archives {
       backlogBytesDefault,
       disk.freeSpaceBytes(dataDirectory) ?? Infinity,
     );
-    return this.#shared.written.since(position) > limitBytes || isAnyDiskFull(this.#config);
+    return (this.#shared?.written.since(position) ?? 0) > limitBytes || isAnyDiskFull(this.#config);
   }
 
   #removeState(

@@ -30,6 +30,8 @@ import type { PauseRequest } from "./write_pause.ts";
 
 /** Dependencies of a {@linkcode CleanStop}. */
 export interface CleanStopConfig extends StopPeersConfig {
+  /** Tells whether the cluster's role lets it archive. */
+  ownsTimeline(): boolean;
   /** The time that a closing node waits for other nodes to take its leaderships. */
   readonly handOverMs: number;
   /** Returns the groups of all shards, wherever they are. */
@@ -92,12 +94,12 @@ export class CleanStop {
 
   /** Resolves once the node may close, or at about `endMs`. Logs `archive_incomplete` for what is missing. */
   async run(endMs: number): Promise<void> {
-    const { node, writes, archives, isRemoved } = this.#config;
+    const { node, writes, archives, ownsTimeline, isRemoved } = this.#config;
     const { clock, machine } = node;
     writes.beginStop();
     this.#add(machine.state.archives.map(({ target }) => target));
     this.#add(Object.keys(archives.standings()));
-    if (this.#tasks.size === 0 || !node.ownsTimeline() || isRemoved()) return;
+    if (this.#tasks.size === 0 || !ownsTimeline() || isRemoved()) return;
     const deadlineMs = endMs - Math.min(reportMsMax, (endMs - clock.monotonicMs()) / 10);
     let survey: Survey;
     for (let couldAdvanceAtMs = clock.monotonicMs();; await clock.sleep(retryMs)) {

@@ -38,6 +38,7 @@ import {
   type Takeover,
 } from "../standby/relatives.ts";
 import { writtenEnd } from "../standby/timeline_end.ts";
+import type { UploadAuthority } from "../archiving/archive_context.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import { checkMsMax } from "./promotion_watch.ts";
 import { type OtherPrimary, SplitBrainWatch } from "./split_brain_watch.ts";
@@ -57,9 +58,12 @@ const pollMs = 20;
 /** The time from a forced recovery to the first attempt to record it. */
 const justRecoveredMicros = 10_000_000;
 
+/** Dependencies of a {@linkcode Succession}. */
+export type SuccessionConfig = FencingContext & Pick<UploadAuthority, "confirmUnfenced">;
+
 /** Records a takeover, and looks for other primaries. */
 export class Succession {
-  readonly #config: FencingContext;
+  readonly #config: SuccessionConfig;
   /** This node's last attempt to record the promotion from a timeline. */
   #recording: { readonly timeline: string; readonly failure?: string } | undefined;
   /** This node's last attempt to record a forced recovery, by archive. */
@@ -71,7 +75,7 @@ export class Succession {
   /** The names in the last `split_brain` log line. */
   #reported = "";
 
-  constructor(config: FencingContext) {
+  constructor(config: SuccessionConfig) {
     this.#config = config;
   }
 

@@ -4,7 +4,7 @@
  * @module
  */
 import type { ClusterRole } from "../../../sharding/cluster/state/cluster_role.ts";
-import type { ArchivingNode } from "../../backup/archiving/archive_context.ts";
+import type { ArchivingNode, UploadAuthority } from "../../backup/archiving/archive_context.ts";
 import { Archives } from "../../backup/archiving/archives.ts";
 import { CleanStop } from "../../backup/archiving/clean_stop.ts";
 import { WritePause } from "../../backup/archiving/write_pause.ts";
@@ -17,7 +17,6 @@ import type { ClusterControl } from "../admin/control.ts";
 import type { NodeConfig } from "../node_config.ts";
 import { StandbyShards } from "../standby_shards.ts";
 import { copyChunkBytes } from "./administration.ts";
-import { Connection } from "./connection.ts";
 import type { Environment } from "./environment.ts";
 import type { OpenMember } from "./member.ts";
 import type { Routing } from "./routing.ts";
@@ -35,7 +34,6 @@ export interface RecoveryInputs {
     | "cluster"
   >;
   readonly member: OpenMember;
-  /** Its shard set must be filled: the archives note the newest version of the shards when they are built. */
   readonly routing: Routing;
   readonly control: ClusterControl;
 }
@@ -43,6 +41,8 @@ export interface RecoveryInputs {
 /** The recovery services of one node. */
 export interface Recovery {
   readonly archives: Archives;
+  /** The archives get it when they start. */
+  readonly uploadAuthority: UploadAuthority;
   readonly fencing: Fencing;
   readonly readiness: PromotionReadiness;
   /** This and `switchover` are undefined on a node without data. */
@@ -56,9 +56,6 @@ export interface Recovery {
   readonly role: () => ClusterRole;
 }
 
-/** What decides whether the archives may upload. */
-type UploadAuthority = Connection<Pick<Recovery, "fencing" | "role">>;
-
 /** Builds the services without starting them. */
 export function buildRecovery(env: Environment, inputs: RecoveryInputs): Recovery {
   const { clock, options } = env;
@@ -66,9 +63,7 @@ export function buildRecovery(env: Environment, inputs: RecoveryInputs): Recover
   const { identity, channel, holdsData, mark } = member;
   const hasOwnArchive = (config.archives ?? []).length > 0;
 
-  // A cycle: fencing and the standby read the archives, which upload only while those two permit it.
-  const authority: UploadAuthority = new Connection("The upload authority");
-  const node = archivingNode(env, inputs, authority);
+  const node = archivingNode(env, inputs);
   const archives = new Archives(node);
   const fencing = new Fencing({
     ...node,
@@ -88,7 +83,11 @@ export function buildRecovery(env: Environment, inputs: RecoveryInputs): Recover
     ? buildStandby(env, inputs, { node, archives, readiness, succession: fencing.succession })
     : undefined;
   const role = (): ClusterRole => standby?.isActive === true ? standby.node.role : fencing.role;
-  authority.connect({ fencing, role });
+  const uploadAuthority: UploadAuthority = {
+    ownsTimeline: () => role().ownsTimeline,
+    guardUploads: (target, store) => fencing.guard(target, store),
+    confirmUnfenced: (target) => fencing.confirmUnfenced(target),
+  };
 
   const { nodeId } = identity;
   const pause = new WritePause({ nodeId, clock, channel, closing: config.cluster?.closing });
@@ -96,6 +95,7 @@ export function buildRecovery(env: Environment, inputs: RecoveryInputs): Recover
     node,
     archives,
     writes: pause,
+    ownsTimeline: uploadAuthority.ownsTimeline,
     handOverMs: options.handOverMs,
     shardGroups: () => {
       if (router.isPlaced) return router.placed.shards;
@@ -114,6 +114,7 @@ export function buildRecovery(env: Environment, inputs: RecoveryInputs): Recover
   });
   return {
     archives,
+    uploadAuthority,
     fencing,
     readiness,
     standby,
@@ -129,7 +130,6 @@ export function buildRecovery(env: Environment, inputs: RecoveryInputs): Recover
 function archivingNode(
   { disk, dataDirectory, clock, logger, random, options }: Environment,
   { config, member, routing, control }: RecoveryInputs,
-  authority: UploadAuthority,
 ): ArchivingNode {
   const { identity, channel, time, offsets, holdsData, stores, groups } = member;
   const { calls, router, shards, placedData } = routing;
@@ -162,10 +162,6 @@ function archivingNode(
     segmentSizeBytesMax: options.resultSizeBytesMax / 6,
     consolidatedSizeBytesMax: options.resultSizeBytesMax / 4,
     settings: member.settings,
-
-    ownsTimeline: () => authority.target.role().ownsTimeline,
-    guardUploads: (target, store) => authority.target.fencing.guard(target, store),
-    confirmUnfenced: (target) => authority.target.fencing.confirmUnfenced(target),
   };
 }
 

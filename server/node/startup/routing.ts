@@ -17,6 +17,7 @@ import { PeerBudget } from "../../../sharding/shard/rpc/peer_budget.ts";
 import { limitWithReserve } from "../../../storage/env/mod.ts";
 import { FormerShards } from "../former_shards.ts";
 import { ShardSet } from "../shard_set.ts";
+import type { Elsewhere } from "../stores.ts";
 import type { Environment } from "./environment.ts";
 import type { OpenMember } from "./member.ts";
 
@@ -53,7 +54,7 @@ export function openRouting(
 
   const router = buildRouter(env, { member, calls });
   opened.defer(() => router.stop());
-  connectStorageToRouter(member, router);
+  member.stores.useRemoteShards(remoteShardsOf(member, router));
   const placedData = new PlacedData({ placed: router.placed, calls, clock });
   opened.defer(() => placedData.endLeases());
 
@@ -103,9 +104,9 @@ function buildRouter(
   });
 }
 
-/** The router is built over the trees, but VACUUM in the trees needs its view of the shards on other nodes. */
-function connectStorageToRouter({ identity, stores, groups }: OpenMember, router: Router): void {
-  stores.elsewhere.current = {
+/** Returns what VACUUM in the local trees must know of the shards on other nodes. */
+function remoteShardsOf({ identity, groups }: OpenMember, router: Router): Elsewhere {
+  return {
     get heldVersion(): number {
       // A stale shard may lack a retention rule, and the others must keep the prefix tombstones that it has missed.
       if (fenceOf(groups.machine.state, identity)?.phase === "reconciling") return 0;

@@ -43,7 +43,7 @@ export function serviceOrder(env: Environment, components: Components): readonly
   const { machine, metaGroup } = member.groups;
   const { calls, retries, router, shards } = routing;
   const { control, resharder, writeRates, settingsFollower } = administration;
-  const { archives, fencing, readiness, standby, role } = recovery;
+  const { archives, uploadAuthority, fencing, readiness, standby, role } = recovery;
   const { maintenance, links, jobs } = components.databaseServices;
   const isRouter = identity.role === "router";
   const isMainThread = machineIn(identity) === undefined;
@@ -110,7 +110,7 @@ export function serviceOrder(env: Environment, components: Components): readonly
       waitsForPeers: true,
     },
     // Fencing and the standby call the archives, so those two stop first. The last flush has preceded all stops.
-    { name: "archives", start: () => archives.start(), stop: () => archives.stop() },
+    { name: "archives", start: () => archives.start(uploadAuthority), stop: () => archives.stop() },
     // It can follow the archives, because writes and uploads wait for the fencing check from its construction on.
     {
       name: "fencing",

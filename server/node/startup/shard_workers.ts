@@ -17,7 +17,6 @@ import type { NodeConfig } from "../node_config.ts";
 import type { NodeServingGate } from "../serving_gate.ts";
 import { openShard, type ShardGroup, type ShardParts } from "../shard.ts";
 import type { ShardFactory } from "../shard_set.ts";
-import type { Connection } from "./connection.ts";
 import type { Environment } from "./environment.ts";
 import type { OpenMember } from "./member.ts";
 import type { Routing } from "./routing.ts";
@@ -29,7 +28,7 @@ export interface ShardWorkerInputs {
   readonly routing: Routing;
   readonly control: Pick<ClusterControl, "add" | "forget" | "damage" | "noteDamage">;
   /** Runs the writes of background work. The role does not restrict them, but a write pause and fencing do. */
-  readonly writeGate: Connection<Pick<NodeServingGate, "run">>;
+  readonly writeGate: Pick<NodeServingGate, "run">;
 }
 
 /** Starts the work on the shards that the directory has, and puts them into the shard set. */
@@ -77,7 +76,7 @@ export class ShardWorkers implements ShardFactory, AsyncDisposable {
     });
     this.#database = new LocalDatabase({
       serving: alwaysServing,
-      leader: { run: (offer, deadline) => writeGate.target.run(offer, deadline) },
+      leader: writeGate,
       replica: router.replica,
       gate: router.gate,
       watches: router.watches,

@@ -18,7 +18,6 @@ import type { NodeParts } from "../node_parts.ts";
 import { nodeOptions } from "../options.ts";
 import { NodeServingGate } from "../serving_gate.ts";
 import { buildAdministration } from "./administration.ts";
-import { Connection } from "./connection.ts";
 import { buildDatabase } from "./database.ts";
 import type { Environment } from "./environment.ts";
 import { warnOfIgnoredSettings } from "./ignored_settings.ts";
@@ -65,13 +64,14 @@ export async function startNode(config: NodeConfig): Promise<StartedNode> {
   const routing = openRouting(env, member, opened);
   const administration = buildAdministration(env, { config, member, routing });
   const { control } = administration;
-  // A cycle: the shards' background work writes through the serving gate, which is built over the shards.
-  const writeGate = new Connection<NodeServingGate>("The serving gate");
-  const workers = openShardWorkers(env, { config, member, routing, control, writeGate }, opened);
   const recovery = buildRecovery(env, { config, member, routing, control });
+  const serving = buildServingGate(env, { member, routing, administration, recovery });
+  const workers = openShardWorkers(
+    env,
+    { config, member, routing, control, writeGate: serving },
+    opened,
+  );
   const core = { member, routing, administration, workers, recovery };
-  const serving = buildServingGate(env, core);
-  writeGate.connect(serving);
   const parts = collectParts(env, core, { ...opening, serving });
   const components = { ...core, parts, databaseServices: buildDatabase(env, { config, parts }) };
 
@@ -83,7 +83,7 @@ export async function startNode(config: NodeConfig): Promise<StartedNode> {
   return { ...components, env, opened: opened.move() };
 }
 
-/** The components below the serving gate. */
+/** The components below the database. */
 type Core = Omit<Components, "parts" | "databaseServices">;
 
 function buildEnvironment(config: NodeConfig): Environment {
@@ -102,7 +102,7 @@ function openTrash({ disk, dataDirectory, clock, logger, options }: Environment)
 
 function buildServingGate(
   { clock }: Environment,
-  { member, routing, administration, recovery }: Core,
+  { member, routing, administration, recovery }: Omit<Core, "workers">,
 ): NodeServingGate {
   return new NodeServingGate({
     clock,

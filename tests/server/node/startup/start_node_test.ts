@@ -4,7 +4,6 @@ import { Archives } from "../../../../server/backup/archiving/archives.ts";
 import { CleanStop } from "../../../../server/backup/archiving/clean_stop.ts";
 import { Node } from "../../../../server/node/node.ts";
 import { Repair } from "../../../../server/node/repair.ts";
-import { Connection } from "../../../../server/node/startup/connection.ts";
 import { type Service, ServiceRunner } from "../../../../server/node/startup/service_runner.ts";
 import { ShardWorkers } from "../../../../server/node/startup/shard_workers.ts";
 import { Router } from "../../../../sharding/router/router.ts";
@@ -216,7 +215,6 @@ Deno.test("A node leaves nothing behind if opening or building a part fails", as
     [ShardWorkers.prototype, "start"],
     [Repair.prototype, "start"],
     [Archives.prototype, "targets"],
-    [Connection.prototype, "connect"],
   ] as const;
   for (const [owner, name] of steps) {
     {
