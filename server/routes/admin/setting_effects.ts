@@ -6,6 +6,7 @@
 import { formatValue } from "../../config/config.ts";
 import { etcdValueSizeBytesDefault } from "../../config/fields.ts";
 import { memoryPlan } from "../../config/memory_plan.ts";
+import { settingDefault } from "../../config/settings.ts";
 import { type StoredFieldName, storedFields } from "../../config/stored_fields.ts";
 import { formatSize } from "../../config/values.ts";
 import type { AppContext, SettingsView } from "../../http/context.ts";
@@ -115,8 +116,8 @@ function valuesOf(
   name: StoredFieldName,
 ): Readonly<Record<"before" | "after", number>> {
   return {
-    before: Number(settings.effective(name).value),
-    after: Number(settings.effective(name, after).value),
+    before: Number(settings.effective(name).value ?? settingDefault(name)),
+    after: Number(settings.effective(name, after).value ?? settingDefault(name)),
   };
 }
 
