@@ -13,6 +13,10 @@ const caller = {
   file: "server/link_caller.ts",
   tests: ["tests/server/link_caller_test.ts"],
 };
+const barriers = {
+  file: "server/links/barriers.ts",
+  tests: ["tests/server/links/barriers_test.ts"],
+};
 
 /** Every one of them. */
 export const linkAdminBugs: readonly PlantedBug[] = [
@@ -33,5 +37,18 @@ export const linkAdminBugs: readonly PlantedBug[] = [
     name: "a link follows a redirect",
     find: 'redirect: "manual",',
     replace: "",
+  },
+  {
+    ...barriers,
+    name: "a barrier passes although the log has changes for the peer",
+    find: "if (position === 0 || position >= upTo) return position > 0;",
+    replace: "if (position === 0 || upTo > 0) return position > 0;",
+  },
+  {
+    file: "server/links/first_copy.ts",
+    tests: ["tests/server/links/first_copy_test.ts"],
+    name: "a first copy from an incomplete site counts as complete",
+    find: "return lacking.length === 0;",
+    replace: "return true;",
   },
 ];
