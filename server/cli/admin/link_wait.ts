@@ -45,6 +45,7 @@ export async function runWait(
         method: "POST",
         headers: { "ankylo-timeout": `${timeoutMs}ms` },
         json: { upTo },
+        isReadOnly: true,
       });
       progress.stop();
       if (options.output === "json") return await printJson(io, answer);
@@ -53,8 +54,7 @@ export async function runWait(
       if (!(error instanceof CliError)) throw error;
       const pending: Pending = Object(error.cause);
       // A server that has never responded is probably at another URL.
-      const isLost = error.code === "outcome_unknown" ||
-        (error.code === "unreachable" && count > 0);
+      const isLost = error.code === "unreachable" && count > 0;
       if (!isLost && !temporaryStatuses.includes(pending.status)) throw error;
       if (clock.monotonicMs() >= endMs) {
         throw new CliError("link_behind", `Gave up after ${options.timeout}: ${error.message}`);

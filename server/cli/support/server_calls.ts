@@ -274,8 +274,9 @@ export class ServerCalls {
     const { method = "GET", json, accepted = [], signal, read } = request;
     const headers = { ...json && { "content-type": "application/json" }, ...request.headers };
     const body = json === undefined ? request.body : JSON.stringify(json);
-    const isOrder = !isRead(request) && path.startsWith(orderPrefix);
-    const isWrite = !isRead(request) && !isOrder && request.isReadOnly !== true;
+    const mayChange = !isRead(request) && request.isReadOnly !== true;
+    const isOrder = mayChange && path.startsWith(orderPrefix);
+    const isWrite = mayChange && !isOrder;
     if (this.#silence !== undefined) throw this.#silence;
     let answered: Problem | undefined;
     let isLost = false;

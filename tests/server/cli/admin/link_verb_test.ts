@@ -38,6 +38,17 @@ Deno.test("link sends its orders, and says in which state the link is", async ()
   });
 });
 
+Deno.test("link wait prints its last error, and keeps waiting for the same writes", async () => {
+  const upTo = "00000000000000070000";
+  const late = { status: 504, code: "deadline_exceeded", detail: "No route", upTo, waitingKeys: 3 };
+  const answers = [late, { status: 503, code: "no_leader" }, { status: 200, done: true, upTo }];
+  await withStub(() => Response.json(answers[0], answers.shift()), async (run, sent) => {
+    const { exitCode, stderr } = await run(["link", "wait", "west"]);
+    deepEqual([exitCode, stderr], [0, "waiting: No route\n"]);
+    deepEqual(sent.map(({ body }) => JSON.parse(`${body}`).upTo), [undefined, upTo, upTo]);
+  });
+});
+
 Deno.test("link check names the keys that differ, and fails then", async () => {
   for (const differing of [[], [{ key: "a" }]]) {
     const result = { keyCount: 9, differingCount: differing.length, differing };
