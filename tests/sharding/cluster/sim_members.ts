@@ -89,6 +89,8 @@ export class SimMember {
       readonly ownRetentionMs?: number;
       /** The `--backup-keep` that it then reports. */
       readonly ownBackupKeepMs?: number;
+      /** The `--query-plus` that it then reports. */
+      readonly ownQueryPlus?: string;
       /** Makes it speak the oldest protocol, and know nothing of the other members' settings. */
       readonly isPreviousRelease?: boolean;
       /** Further options of the node. */
@@ -135,6 +137,7 @@ export class SimMember {
       protocolVersion = isPreviousRelease ? protocolVersionMin : undefined,
       ownRetentionMs,
       ownBackupKeepMs: backupKeep,
+      ownQueryPlus: queryPlus = "auto",
       standby,
       clock = new SimClock(scheduler),
       clockAheadMs,
@@ -185,7 +188,11 @@ export class SimMember {
       },
       ...ownRetentionMs !== undefined && !isPreviousRelease &&
         {
-          ownSettings: () => ({ retention: ownRetentionMs, ...backupKeep && { backupKeep } }),
+          ownSettings: () => ({
+            retention: ownRetentionMs,
+            queryPlus,
+            ...backupKeep && { backupKeep },
+          }),
           safestSettings: safestNames,
         },
       executor: new InlineCompactionExecutor({ disk, clock }),

@@ -10,6 +10,7 @@ import type { TellLine } from "../cluster/trace.ts";
 import type { FaultTable } from "../node/nemesis.ts";
 import { stop } from "../switchover/offline_tools.ts";
 import { stopCleanly } from "./clean_stop.ts";
+import { differInSetting } from "./equal_settings.ts";
 import { checkStatus, expectGreen, loseDomain, monitorStatus } from "./green.ts";
 import { History } from "./history.ts";
 import type { EpisodeName } from "./plan.ts";
@@ -95,6 +96,7 @@ async function play(stage: Stage, truth: SettingsTruth): Promise<void> {
     if (plan.subject === "settings") await checkSettings(stage, truth);
     await checkWindow(stage);
   }
+  if (plan.subject === "settings") await differInSetting(stage);
   await expectGreen(stage);
 }
 

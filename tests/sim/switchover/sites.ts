@@ -87,6 +87,7 @@ export interface SiteNodeOptions extends Pick<SiteOptions, "isArchiving"> {
   /** See `SimMember.open`. */
   readonly ownRetentionMs?: number;
   readonly ownBackupKeepMs?: number;
+  readonly ownQueryPlus?: string;
   readonly isPreviousRelease?: boolean;
 }
 
