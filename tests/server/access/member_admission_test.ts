@@ -98,6 +98,7 @@ Deno.test("members enable protection one by one, and turn it off only on purpose
     "--audit differs between nodes (n1: admin; n2: writes)",
   ]);
 
+  await until(() => members.storedState("n1").includes('"audit":"admin"'));
   const encryptionKeyFile = members.file("keys", keyOf("1"));
   await members.start("n1", { encryptionKeyFile });
   await members.start("n2", { allowWeaker: "audit" });
