@@ -25,6 +25,7 @@ export { takeIncrementalBackup } from "./archive/incremental_backup.ts";
 export * from "./archive/tree_builder.ts";
 export * from "./archive/inventory.ts";
 export { reconcileCopy, withCopies } from "./archive/metadata_copies.ts";
+export { readingCopies } from "./archive/reading_copies.ts";
 export { copyName, isCopied } from "./archive/metadata_object.ts";
 export { compareCopies } from "./archive/lost_metadata.ts";
 export { renewMetadata } from "./archive/lifecycle_rules.ts";

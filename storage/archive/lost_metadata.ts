@@ -14,8 +14,6 @@ import { listCopied } from "./metadata_copies.ts";
 import { isCopied } from "./metadata_object.ts";
 import type { ObjectStore } from "./object_store.ts";
 import { restorableSpansOf } from "./restorable_spans.ts";
-import { parseVersionName } from "./segment.ts";
-import { silenceMicrosMax } from "./standby_positions.ts";
 import { longTermNameOf } from "./timeline.ts";
 
 /** The names of originals. A stale listing may put one into the wrong group. */
@@ -33,7 +31,6 @@ export interface CopyComparison {
 /** What is compared. */
 export interface CopyScope {
   readonly listing: ArchiveListing;
-  readonly nowMicros: number;
   /** Tells whether the listing includes a timeline's folder. */
   isListed(timeline: string): boolean;
 }
@@ -53,7 +50,7 @@ export async function compareCopies(store: ObjectStore, scope: CopyScope): Promi
   const copied = new Set((await listCopied(store)).values().filter(isInScope));
   const { lost = [], obsolete = [] } = Object.groupBy(
     copied.difference(present),
-    (name) => isNeeded(name, scope) ? "lost" : "obsolete",
+    (name) => isNeeded(name, scope.listing) ? "lost" : "obsolete",
   );
   return { present: [...present], uncopied: [...present.difference(copied)], lost, obsolete };
 }
@@ -61,11 +58,8 @@ export async function compareCopies(store: ObjectStore, scope: CopyScope): Promi
 /** Tells whether a restore or a takeover may depend on an object that has a copy. */
 export function isNeeded(
   name: string,
-  { listing: { names, histories, segments }, nowMicros }: Omit<CopyScope, "isListed">,
+  { names, histories, segments }: ArchiveListing,
 ): boolean {
-  // A later restore deletes an old trace.
-  const tracedAt = /-([\dT.]+)-[0-9a-z]+\.restored$/.exec(name)?.[1];
-  if (tracedAt !== undefined) return parseVersionName(tracedAt) + silenceMicrosMax > nowMicros;
   if (sharedPattern.test(name) || longTermNameOf(name) !== undefined) return true;
   const pending = /^[^/]+\/pending\/[^/]+\//.exec(name)?.[0];
   if (pending !== undefined) return names.values().some((other) => other.startsWith(pending));

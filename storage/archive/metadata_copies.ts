@@ -2,7 +2,8 @@
  * Second copies of the small objects of an archive: records, restore points, configuration snapshots and markers.
  *
  * Nothing refers to these objects, so the archive would look complete without one. A copy proves that its original
- * should exist, and lets the archiver write it again. No restore and no check for takeovers reads a copy.
+ * should exist, and lets the archiver write it again. Until then, restores and takeovers read the copy
+ * (`reading_copies.ts`).
  *
  * ```
  * copies/<name of the original, with "_/" for "/">   the same bytes

@@ -13,6 +13,7 @@
  */
 import { getMetadata, putMetadata } from "./metadata_object.ts";
 import type { ObjectStore } from "./object_store.ts";
+import { readingCopies } from "./reading_copies.ts";
 import { isUnreadable } from "./timeline.ts";
 
 /** A takeover, as told to the writer of one timeline. On disk. */
@@ -99,9 +100,11 @@ export async function takeoversOf(
   store: ObjectStore,
   timeline: string,
 ): Promise<PromotionRecord[]> {
+  // A lost record would hide all later ones, and its number would be used again.
+  const view = readingCopies(store);
   const records: PromotionRecord[] = [];
   while (records.length < recordCountMax) {
-    const record = await getPromotion(store, { timeline, number: records.length + 1 });
+    const record = await getPromotion(view, { timeline, number: records.length + 1 });
     if (record === undefined) break;
     records.push(record);
   }

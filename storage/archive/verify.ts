@@ -131,11 +131,7 @@ export async function verifyArchive(
     }
   }
   const metadataDamage: Damage[] = [];
-  const { present, lost } = await compareCopies(store, {
-    listing,
-    nowMicros: request.clock.wallMicros(),
-    isListed: () => true,
-  });
+  const { present, lost } = await compareCopies(store, { listing, isListed: () => true });
   const isSelected = (name: string): boolean =>
     name.startsWith(prefix) || timelineOfObject(name) === timeline;
   const metadata = [...present.filter(isMetadataObject), ...lost].filter(isSelected);
@@ -220,7 +216,7 @@ export async function checkObject(
  */
 async function checkMetadata(
   name: string,
-  { store, clock }: Pick<VerifyOptions, "store" | "clock">,
+  { store }: Pick<VerifyOptions, "store">,
 ): Promise<void> {
   if (await isDismissed(store, name)) return;
   const point = isMetadataObject(name)
@@ -234,7 +230,7 @@ async function checkMetadata(
   const copy = await readCopyState(store, copyName(name));
   if (isMissing && copy !== "missing") {
     const listing = await listArchive(store, `${timelineOfObject(name)}/`);
-    if (!isNeeded(name, { listing, nowMicros: clock.wallMicros() })) return;
+    if (!isNeeded(name, listing)) return;
     throw corrupt(name, `it is missing; ${remedy}`);
   }
   if (copy === "unreadable") throw corrupt(name, `its copy is corrupt; delete ${copyName(name)}`);

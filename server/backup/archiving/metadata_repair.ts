@@ -31,11 +31,10 @@ export class MetadataRepair {
 
   /** Writes missing copies, deletes obsolete ones, and returns the originals that seem lost. @throws {ArchiveError} */
   async compare(listing: ArchiveListing): Promise<readonly string[]> {
-    const { folder, replica, store, consistentStore = store } = this.#context;
+    const { folder, store, consistentStore = store } = this.#context;
     const folders = [folder, ...listing.histories.get(folder)?.map((part) => part.folder) ?? []];
     const { present, uncopied, lost, obsolete } = await compareCopies(consistentStore, {
       listing,
-      nowMicros: replica.versionNow,
       isListed: (timeline) => folders.some((one) => timelineOf(one) === timeline),
     });
     // One successor may replace the record of another that has chosen the same number.

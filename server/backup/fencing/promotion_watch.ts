@@ -17,6 +17,7 @@ import {
   listSegments,
   type ObjectStore,
   type PromotionRecord,
+  readingCopies,
   restoreTraces,
   wrapStore,
 } from "../../../storage/mod.ts";
@@ -229,11 +230,13 @@ export class PromotionWatch {
     const { clock, signal } = this.#node;
     const losers = new AbortController();
     const abortable = abortableStore(abortableStore(this.#store, losers.signal), signal);
-    const store = wrapStore(abortable, async (call) => {
+    const observed = wrapStore(abortable, async (call) => {
       const result = await call();
       this.#noteResponse();
       return result;
     });
+    // A record may have been written and lost while this node was not watching.
+    const store = this.#checkedAtMs === -Infinity ? readingCopies(observed) : observed;
     const reads: Promise<number>[] = [];
     try {
       while (reads.length < readCountMax) {

@@ -15,6 +15,7 @@ import {
   listRevocations,
   type ObjectStore,
   readHistory,
+  readingCopies,
   timelineNames,
   timelineOf,
 } from "../../../storage/mod.ts";
@@ -65,8 +66,14 @@ const namedCountMax = 10;
 
 /** Reads the configuration. Missing and corrupt snapshots are reported, not thrown. @throws {ArchiveError} */
 export async function readConfiguration(
-  request: ConfigurationRequest,
+  given: ConfigurationRequest,
 ): Promise<ArchivedConfiguration> {
+  // A standby's polls need no copies, because its promotion reads once more.
+  const request = given.cache !== undefined ? given : {
+    ...given,
+    store: readingCopies(given.store),
+    revocationStore: given.revocationStore && readingCopies(given.revocationStore),
+  };
   const { store, to, cache = new Map<string, Configuration>() } = request;
   const snapshots = await snapshotsOf(request);
   const target = snapshots.findLast(({ version }) => version <= to);

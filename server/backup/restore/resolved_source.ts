@@ -6,6 +6,7 @@
 import {
   type ObjectStore,
   type PendingLog,
+  readingCopies,
   selectPendingLogs,
   withPendingLog,
 } from "../../../storage/mod.ts";
@@ -42,14 +43,15 @@ export async function resolveSource<Target extends Pick<RecoveryTarget, "timelin
   { pendingLog: named, pick, onAmbiguous }: SourceChoice<Target>,
 ): Promise<ResolvedSource<Target>> {
   const { own } = archive;
+  const complete = readingCopies(archive.store);
   // A running cluster means its own history, and a pending log may be that of its clone.
   const choice = named ?? (own === undefined ? undefined : "none");
-  const { selected, ambiguous } = await selectPendingLogs(archive.store, {
+  const { selected, ambiguous } = await selectPendingLogs(complete, {
     timeline: archive.past,
     choice,
   });
   for (const log of ambiguous) onAmbiguous?.(log);
-  const store = selected.reduce(withPendingLog, archive.store);
+  const store = selected.reduce(withPendingLog, complete);
   // Naming a pending log also names its timeline.
   const past = archive.past ?? (named && selected.at(0)?.timeline);
   const scope = { store, past, own };

@@ -19,6 +19,7 @@ import {
   type ObjectStore,
   type PromotionRecord,
   putPromotion,
+  readingCopies,
   startOf,
   takeoversOf,
 } from "../../../storage/mod.ts";
@@ -74,7 +75,8 @@ const recentMicros = 120_000_000;
 const watchedCountMax = 9;
 
 /** Returns the relatives of a takeover, including the replaced timeline. @throws {ArchiveError} */
-export async function findRelatives(store: ObjectStore, takeover: Takeover): Promise<Relative[]> {
+export async function findRelatives(archive: ObjectStore, takeover: Takeover): Promise<Relative[]> {
+  const store = readingCopies(archive);
   const records = await listTimelineRecords(store, { isLenient: true });
   const lineage = new Lineage(records);
   // Its record may have expired, or a lifecycle rule may have deleted it.
@@ -116,9 +118,10 @@ export async function findRelatives(store: ObjectStore, takeover: Takeover): Pro
  * @throws {ArchiveError}
  */
 export async function endsAtRecord(
-  store: ObjectStore,
+  archive: ObjectStore,
   takeover: Takeover,
 ): Promise<PromotionRecord["ends"]> {
+  const store = readingCopies(archive);
   const { kind, timeline, at, successorId, formerIds = [] } = takeover;
   const recorded = (await takeoversOf(store, timeline)).find(isRecordOf(takeover));
   if (recorded !== undefined) return recorded.ends;

@@ -18,6 +18,7 @@ import {
   type ObjectStore,
   type PromotionRecord,
   putNamedMarker,
+  readingCopies,
   restoreTraces,
   startOf,
   takeoversOf,
@@ -34,9 +35,10 @@ export interface UnlistedCluster extends ClusterTrace {
 
 /** Returns those that a takeover of a timeline must name. @param request.ownIds The IDs of the cluster that asks. */
 export async function findUnlisted(
-  store: ObjectStore,
+  archive: ObjectStore,
   { timeline, ownIds }: { readonly timeline: string; readonly ownIds: readonly string[] },
 ): Promise<UnlistedCluster[]> {
+  const store = readingCopies(archive);
   const [records, traces] = await Promise.all([
     listTimelineRecords(store, { isLenient: true }),
     restoreTraces(store),
@@ -94,7 +96,8 @@ export async function markNamed(
 }
 
 /** Makes takeovers ignore a cluster. Returns false if the archive has neither a trace nor a record of it. */
-export async function dismissUnlisted(store: ObjectStore, clusterId: string): Promise<boolean> {
+export async function dismissUnlisted(archive: ObjectStore, clusterId: string): Promise<boolean> {
+  const store = readingCopies(archive);
   const isOwn = (one: ClusterTrace): boolean => one.clusterId === clusterId;
   const isRestored = (await restoreTraces(store)).some(isOwn);
   if (isRestored) await deleteRestoreTraces(store, isOwn);

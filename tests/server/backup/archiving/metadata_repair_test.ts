@@ -1,8 +1,12 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
 import { runArchiveTask, type TaskTools } from "../../../../server/archive/archive_tasks.ts";
 import { verificationFailure } from "../../../../server/archive/verification_failure.ts";
 import { readArchivedPolicy } from "../../../../server/backup/policy/archived_policy.ts";
 import { readConfiguration } from "../../../../server/backup/restore/archived_configuration.ts";
+import { resolveSource } from "../../../../server/backup/restore/resolved_source.ts";
+import { dismissUnlisted } from "../../../../server/backup/standby/unlisted_clusters.ts";
+import { surveyLineage } from "../../../../server/backup/standby/fencing_plan.ts";
 import type { ClusterControl } from "../../../../server/node/admin/control.ts";
 import { timelinesOf } from "../../../../sharding/backup/mod.ts";
 import type { AccessChange } from "../../../../sharding/cluster/state/access_state.ts";
@@ -23,8 +27,10 @@ import {
   openScratch,
   putMetadata,
   putRestorePoint,
+  readHistory,
   withCopies,
 } from "../../../../storage/mod.ts";
+import { stop } from "../../../sim/switchover/offline_tools.ts";
 import { setPolicy } from "../../../sim/switchover/policy.ts";
 import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
 import { restoredState } from "../../../support/restored_state.ts";
@@ -149,6 +155,21 @@ class Successor {
     return found;
   }
 
+  /** Returns what a restore and the plan of a takeover make of the archive. */
+  async decisions(): Promise<unknown[]> {
+    const { store, timelines } = this;
+    const latest = await resolveSource({ store }, { pick: (targets) => targets.latest() });
+    const { timeline: { folder, history }, version, missing } = latest.target;
+    const found: unknown[] = [history, version, missing];
+    for (const one of timelines) found.push(await listHistoryPoints(latest.store, one));
+    for (const target of [...this.#targets, { folder, to: version }]) {
+      const configuration = await readConfiguration({ store, ...target, nowMicros: version });
+      found.push(JSON.stringify(configuration));
+    }
+    const takeover = { kind: "promotion", timeline: timelines[0], now: version } as const;
+    return [...found, await surveyLineage(store, { ...takeover, ownIds: [] })];
+  }
+
   async names(pattern: RegExp): Promise<string[]> {
     return (await this.store.list("")).map(({ name }) => name).filter((name) => pattern.test(name));
   }
@@ -210,6 +231,56 @@ withSuccessor("the loss of any object is harmless, repaired or reported", async 
   deepEqual(await one.contents(), expected);
 });
 
+withSuccessor("without a cluster, no restore or takeover depends on an original", async (one) => {
+  stop(one.site);
+  const expected = await one.decisions();
+  const affected: string[] = [];
+  for (const name of (await one.names(/^/)).filter(isCopied)) {
+    for (const how of ["delete", "corrupt"] as const) {
+      const putBack = await one.harm(name, how);
+      if (!isDeepStrictEqual(await one.decisions().catch(String), expected)) {
+        affected.push(`${how} ${name}`);
+      }
+      await putBack();
+    }
+  }
+  deepEqual(affected, []);
+});
+
+withSuccessor("a lost trace is repaired at any age, unless it was dismissed", async (one) => {
+  const at = one.sites.clock.wallMicros() - 30 * 86_400_000_000;
+  for (const clusterId of ["kept", "gone"]) {
+    await putRestoreTrace(withCopies(one.store), { timeline: one.timelines[1], clusterId, at });
+  }
+  for (const name of await one.names(/^past\/.*(kept|gone)/)) await one.store.delete(name);
+  const isDismissed = await dismissUnlisted(one.store, "gone");
+  equal(await one.verify(), undefined);
+  const ids = (await restoreTraces(one.store)).map(({ clusterId }) => clusterId);
+  deepEqual([ids.sort(), isDismissed], [["ab", "cd", "kept"], true]);
+});
+
+withSuccessor("clock samples, drill reports and timeline records have remedies", async (one) => {
+  const [parent, own] = one.timelines;
+  const lose = async (name: string, remedy: RegExp): Promise<void> => {
+    for (const each of [name, copyName(name)]) await one.harm(each, "corrupt");
+    match(await one.verify() ?? "", remedy);
+  };
+  for (const name of await one.names(/^[^/]+\/(clock|drill)\//)) {
+    await lose(name, /delete it and its copy/);
+    for (const each of [name, copyName(name)]) await one.store.delete(each);
+    equal(await one.verify(), undefined, name);
+  }
+  await lose(`past/${own}.json`, /restart the timeline's archiver/);
+  await one.site.restart(2_000);
+  await one.sites.clock.sleep(600_000);
+  equal(await one.verify(), undefined);
+  equal((await readHistory(one.store, own)).length, 2);
+
+  await lose(`past/${parent}.json`, new RegExp(`--drop-timeline ${parent}`));
+  await one.run("expire", { drop_past: parent });
+  equal(await one.verify(), undefined);
+});
+
 withSuccessor("a survey repairs deleted objects, but none deleted on purpose", async (one) => {
   const expected = await one.contents();
   for (const name of (await one.names(/^/)).filter(isCopied)) await one.store.delete(name);
@@ -248,7 +319,7 @@ withSuccessor("an object without an intact copy is a threat until its remedy", a
   equal(await one.verify(), undefined);
 
   await lose(`promoted/${parent}-1.json`, new RegExp(`fencing dismiss --cluster ${parent}-1`));
-  await one.store.put(`promoted/${parent}-1.named`, new Uint8Array());
+  ok((await one.node.fencing.dismissCluster(`${parent}-1`)).isDone);
   equal(await one.verify(), undefined);
   equal((await takeoversOf(one.store, parent)).length, 1);
 
