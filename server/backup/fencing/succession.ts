@@ -64,6 +64,8 @@ export type SuccessionConfig = FencingContext & Pick<UploadAuthority, "confirmUn
 /** Records a takeover, and looks for other primaries. */
 export class Succession {
   readonly #config: SuccessionConfig;
+  /** The version at which this process began. */
+  readonly #startedAt: number;
   /** This node's last attempt to record the promotion from a timeline. */
   #recording: { readonly timeline: string; readonly failure?: string } | undefined;
   /** This node's last attempt to record a forced recovery, by archive. */
@@ -77,6 +79,7 @@ export class Succession {
 
   constructor(config: SuccessionConfig) {
     this.#config = config;
+    this.#startedAt = config.replica.versionNow;
   }
 
   /** A failure while the archive lacks the records of this cluster's takeover. */
@@ -353,8 +356,10 @@ export class Succession {
       now,
       successorId,
     };
+    // Only a process that has run since the recovery knows that its failures have kept it from being recorded.
+    const isDelayed = last?.failure !== undefined && this.#startedAt - position <= recentMicros;
     // A recovery of release 0.6.0 is first recorded after the upgrade, and must not reach the clusters made since.
-    const mayBeOld = first !== undefined && now - position > recentMicros && !last?.failure;
+    const mayBeOld = first !== undefined && now - position > recentMicros && !isDelayed;
     const ends = mayBeOld ? undefined : await endsAtRecord(store, takeover);
     await fenceRelatives(store, {
       takeover: { ...takeover, ends },

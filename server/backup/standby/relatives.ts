@@ -113,7 +113,7 @@ export async function findRelatives(archive: ObjectStore, takeover: Takeover): P
 
 /**
  * Returns the ends of the related timelines that had gone beyond the time of a takeover when it was first recorded.
- * Undefined if release 0.6.0 has recorded it.
+ * Undefined if release 0.6.0 has recorded it, or its record may be unreadable.
  *
  * @throws {ArchiveError}
  */
@@ -122,9 +122,12 @@ export async function endsAtRecord(
   takeover: Takeover,
 ): Promise<PromotionRecord["ends"]> {
   const store = readingCopies(archive);
-  const { kind, timeline, at, successorId, formerIds = [] } = takeover;
-  const recorded = (await takeoversOf(store, timeline)).find(isRecordOf(takeover));
+  const { kind, timeline, at, now, successorId, formerIds = [] } = takeover;
+  const takeovers = await takeoversOf(store, timeline);
+  const recorded = takeovers.find(isRecordOf(takeover));
   if (recorded !== undefined) return recorded.ends;
+  // Taking an old takeover for an unrecorded one would fence the clusters that were made since.
+  if (now - at > recentMicros && takeovers.some((one) => one.successorId === "")) return undefined;
   const records = await listTimelineRecords(store, { isLenient: true });
   const lineage = new Lineage(records);
   const replaced = records.find(({ name }) => name === timeline) ?? { name: timeline, beganAt: 0 };

@@ -1,6 +1,6 @@
 import { equal, ok } from "node:assert/strict";
-import { copyName } from "../../../../storage/mod.ts";
-import { restore, settledTimeline, stop } from "../../../sim/switchover/offline_tools.ts";
+import { ArchiveError, copyName } from "../../../../storage/mod.ts";
+import { recover, restore, settledTimeline, stop } from "../../../sim/switchover/offline_tools.ts";
 import type { Sites } from "../../../sim/switchover/sites.ts";
 import { type Pair, scenario, write } from "../switchover/pair.ts";
 import {
@@ -25,6 +25,12 @@ async function failOver({ sites, east, west }: Pair): Promise<readonly [string, 
 async function lose({ store }: Sites, name: string): Promise<void> {
   ok(await store.get(copyName(name)) !== undefined, `${name} has no copy`);
   await store.delete(name);
+}
+
+function denyRecords(method: string, name: string): Promise<void> {
+  return method === "put" && name.startsWith("promoted/")
+    ? Promise.reject(new ArchiveError("store_refused", "Denied"))
+    : Promise.resolve();
 }
 
 for (const isLost of [false, true]) {
@@ -74,6 +80,53 @@ for (const isLost of [false, true]) {
       if (isLost) await lose(sites, `past/${own}.json`);
       await promote(west, { force: true });
       await assertFencedOnReturn(sites, restored);
+    },
+  );
+}
+
+for (const state of ["intact", "corrupt"]) {
+  scenario(
+    `an old takeover with a record that is ${state} spares a later restore`,
+    {},
+    async (pair) => {
+      const { sites, west } = pair;
+      const [first, record] = await failOver(pair);
+      const restored = await restore(sites, first);
+      await settledTimeline(sites, restored);
+      await sites.clock.sleep(200_000);
+      stop(restored);
+      for (const name of state === "corrupt" ? [record, copyName(record)] : []) {
+        await sites.store.put(name, new Uint8Array(3));
+      }
+      await west.restart(0);
+      await sites.clock.sleep(40_000);
+      await assertServesAfterRestart(sites, restored);
+    },
+  );
+}
+
+for (const outageMs of [0, 20_000]) {
+  scenario(
+    `an unrecorded old recovery spares its source after an outage of ${outageMs} ms`,
+    {},
+    async (pair) => {
+      const { sites, east } = pair;
+      // Release 0.6.0 leaves a timeline, but no record.
+      const practice = await recover(sites, east, { beforeArchiveCall: denyRecords });
+      await settledTimeline(sites, practice);
+      stop(practice);
+      await east.restart(0);
+      await sites.clock.sleep(400_000);
+      equal(await write(east), "committed");
+      await sites.clock.sleep(3_000);
+      stop(east);
+      practice.beforeArchiveCall = undefined;
+      if (outageMs > 0) practice.archiveFault = "failing";
+      await practice.restart(0);
+      await sites.clock.sleep(outageMs);
+      practice.archiveFault = undefined;
+      await sites.clock.sleep(70_000);
+      await assertServesAfterRestart(sites, east);
     },
   );
 }
