@@ -9,11 +9,15 @@ import {
   compareCopies,
   copyName,
   ignoreArchiveError,
+  inParallel,
   isCopied,
   reconcileCopy,
   timelineOf,
 } from "../../../storage/mod.ts";
 import type { ArchiveContext } from "./archive_context.ts";
+
+/** The number of objects that are repaired at once. */
+const repairCountMax = 8;
 
 /** Repairs the metadata of one archive. */
 export class MetadataRepair {
@@ -39,7 +43,8 @@ export class MetadataRepair {
     });
     // One successor may replace the record of another that has chosen the same number.
     const records = present.filter((name) => name.startsWith("promoted/"));
-    for (const name of new Set([...uncopied, ...records])) await this.repair(name);
+    // After an upgrade, every revocation and snapshot lacks its copy, and the survey waits for them.
+    await inParallel(new Set([...uncopied, ...records]), repairCountMax, (one) => this.repair(one));
     for (const name of obsolete) await store.delete(copyName(name)).catch(ignoreArchiveError);
     return lost;
   }

@@ -281,6 +281,23 @@ withSuccessor("clock samples, drill reports and timeline records have remedies",
   equal(await one.verify(), undefined);
 });
 
+withSuccessor("a survey copies the objects of an earlier release in parallel", async (one) => {
+  const count = 200;
+  for (let at = 0; at < count; at++) {
+    await one.store.put(`revoked/${String(at).padStart(16, "0")}`, new Uint8Array());
+  }
+  let [runningCount, runningCountMax] = [0, 0];
+  one.site.beforeArchiveCall = async (_, name) => {
+    if (!name.includes("revoked")) return;
+    runningCountMax = Math.max(runningCountMax, ++runningCount);
+    await one.sites.clock.sleep(30);
+    runningCount--;
+  };
+  await one.node.archives.reassess(archiveUrl, {});
+  equal((await one.names(/^copies\/revoked_\/0{13}/)).length, count);
+  equal(runningCountMax, 8);
+});
+
 withSuccessor("a survey repairs deleted objects, but none deleted on purpose", async (one) => {
   const expected = await one.contents();
   for (const name of (await one.names(/^/)).filter(isCopied)) await one.store.delete(name);
