@@ -144,6 +144,7 @@ Deno.test({
         await inspect(page, "write_warning");
         await open("cluster");
         await sees(page, "h1", "Cluster");
+        await page.getByRole("row", { name: /--vacuum-interval 5s default/ }).waitFor();
         await page.getByRole("button", { name: "Dismiss" }).click();
         await page.locator(".warnings .notice").waitFor({ state: "detached" });
       });
