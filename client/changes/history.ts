@@ -25,6 +25,7 @@ interface HistoryPage {
   readonly versions: readonly (Shown & Pick<Revision, "node" | "token" | "label" | "cluster"> & {
     readonly op: Revision["type"];
     readonly time: string;
+    readonly originTime?: string;
   })[];
   readonly cursor: string | null;
 }
@@ -65,6 +66,7 @@ export async function* historyOf(
         token,
         ...label && { label },
         ...cluster && { cluster },
+        ...found.originTime && { originTime: new Date(found.originTime) },
       };
       yield type === "set"
         ? {

@@ -75,6 +75,8 @@ export type Revision<Stored = unknown> =
     readonly token: string;
     readonly label?: string;
     readonly cluster?: string;
+    /** When a replicated write was made in `cluster`. `time` is its arrival. */
+    readonly originTime?: Date;
   };
 
 /** A write that has lost to one of a linked cluster. No schema checks the values. */

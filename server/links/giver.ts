@@ -18,12 +18,14 @@
  *
  * @module
  */
-import { ByteReader, ByteWriter, type Clock } from "../../storage/env/mod.ts";
+import { ByteWriter, type Clock } from "../../storage/env/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { KeyRange } from "../../sharding/shard/model/key_codec.ts";
+import { effectOf } from "../../sharding/shard/conflicts/causes.ts";
 import { overlaps } from "../../sharding/shard/conflicts/settings.ts";
 import { covers, type Write } from "../../sharding/shard/conflicts/write.ts";
-import { expiryFlag, withoutCounters } from "../../sharding/shard/model/value.ts";
+import { withDetails } from "../../sharding/shard/model/origin.ts";
+import { valueWriter, withoutCounters, withWriter } from "../../sharding/shard/model/value.ts";
 import { rangesOf } from "./directory.ts";
 import { everywhere, type Knowledge, seenOf, within } from "./knowledge.ts";
 import { type Ask, type Body, pageKeyCountMax, sizeOf } from "./message.ts";
@@ -48,6 +50,8 @@ export const pageBounds: PageBounds = { keyCountMax: 4_096, sizeBytesMax: 4_194_
 /** Time between two pages of an idle link, and between two reports of what clusters have met. */
 export const idleMs = 5_000;
 
+/** Allowance for the name of the site and the times that a write's origin adds. */
+const originSizeBytes = 96;
 const pollMs = { min: 10, max: 100 };
 /** Time after which a taker is asked again if a third cluster has brought its writes. */
 const detourMs = 75;
@@ -253,17 +257,28 @@ export class Giver {
     });
   }
 
-  /** Returns keys as they travel: own writes name this cluster, and have no counters, whose versions are local. */
+  /**
+   * Returns keys as they travel. Own writes get their origin (`model/origin.ts`), and lose their counters, whose
+   * versions are local. A relayed write may have replaced others here, and then no longer says which it stands for.
+   */
   #offered(keys: readonly KeyState[], position: number): Body["keys"] {
     const { name, pasts } = this.#config.states.settings;
-    const out = new ByteWriter(keys.reduce((sum, one) => sum + sizeOf(one), 0));
-    const named = (write: Write) =>
-      pasts.some(({ identity }) => identity === write.identity)
-        ? { ...write, envelope: withCluster(withoutCounters(write.envelope), name, out) }
-        : write;
-    return keys.map(({ key, known, fresh, toldAt }) => (
-      { key, known, fresh: fresh.map(named), isTold: toldAt > position }
-    ));
+    const out = new ByteWriter(keys.reduce((sum, one) => sum + sizeOf(one) + originSizeBytes, 0));
+    const travelling = (write: Write, changed: KeyState["changed"]): Write => {
+      const isOwn = pasts.some(({ identity }) => identity === write.identity);
+      if (!isOwn && changed !== undefined && changed.first === changed.last) return write;
+      const { envelope, version: time } = write;
+      const earliest = isOwn && changed && changed.first <= time ? changed.first : undefined;
+      const details = { effect: effectOf(write), time, earliest };
+      const writer = withDetails(valueWriter(envelope, 0, envelope.length), details, name);
+      return { ...write, envelope: withWriter(withoutCounters(envelope), writer, out) };
+    };
+    return keys.map(({ key, known, fresh, toldAt, changed }) => ({
+      key,
+      known,
+      fresh: fresh.map((write) => travelling(write, changed)),
+      isTold: toldAt > position,
+    }));
   }
 }
 
@@ -309,24 +324,7 @@ function fittingCount(
   return first < 0 ? keys.length : first;
 }
 
-/** In a command each key has what its giver knows, and the giver's name. */
+/** In a command each key has what its giver knows, and an origin. */
 function extraBytesOf(knowledge: Knowledge): number {
-  return 64 + 16 * Math.max(0, ...knowledge.map(({ seen }) => seen.size));
-}
-
-/** Appends an envelope whose writer names its cluster, and returns it. */
-function withCluster(envelope: Uint8Array, name: string, out: ByteWriter): Uint8Array {
-  const writerAt = (envelope[0] & expiryFlag) === 0 ? 1 : 9;
-  const reader = new ByteReader(envelope, writerAt);
-  const writer = envelope[0] >= 0x80 ? reader.latin1Prefixed() : "";
-  const firstBreak = writer.indexOf("\n");
-  if (writer.includes("\n", firstBreak + 1)) return envelope;
-  const breaks = firstBreak < 0 ? "\n\n" : "\n";
-  const start = out.length;
-  out.u8(envelope[0] | 0x80);
-  for (let at = 1; at < writerAt; at++) out.u8(envelope[at]);
-  out.varint(writer.length + breaks.length + name.length);
-  for (const text of [writer, breaks, name]) out.latin1(text);
-  out.bytes(envelope.subarray(reader.position));
-  return out.buffer.subarray(start, out.length);
+  return originSizeBytes + 16 * Math.max(0, ...knowledge.map(({ seen }) => seen.size));
 }

@@ -57,6 +57,8 @@ export interface KeyState {
   readonly toldAt: number;
   /** Of its visible value, if the read was `withValues`; 0 if that cannot be compared. */
   readonly digest?: number;
+  /** In a page of changes: the first and the last commit that changed the key. */
+  readonly changed?: { readonly first: number; readonly last: number };
 }
 
 /** Bounds of a page. Bytes are those of keys, names and fresh writes. */
@@ -318,12 +320,15 @@ export function unpackKey([key, bytes, digest]: PackedKey): KeyState {
   const reader = new ByteReader(bytes);
   const toldAt = reader.varint();
   const known = reader.list(decodeName);
+  const fresh = reader.list(decodeWrite);
+  const changed = reader.remaining > 0 && { first: reader.varint(), last: reader.varint() };
   return {
     key,
     toldAt,
     known,
-    fresh: reader.list(decodeWrite),
+    fresh,
     ...digest !== undefined && { digest },
+    ...changed && { changed },
   };
 }
 
@@ -335,10 +340,12 @@ function knowing({ known }: Knowing): IsKnown {
 }
 
 /** Returns a function that packs keys. They share their memory: a buffer for each costs more than to read it. */
-function packing(question: Knowing): (key: string, record: StoredRecord) => PackedKey {
+function packing(
+  question: Knowing,
+): (key: string, record: StoredRecord, change?: Changed) => PackedKey {
   const isKnown = knowing(question);
   const out = new ByteWriter(4_096);
-  return (key, { writes, toldAt }) => {
+  return (key, { writes, toldAt }, change) => {
     // The sender has to see all of these writes, to withhold them from a peer that would show them differently.
     const isWhole = question.known !== undefined && hasMovedExpiry(writes);
     const known = isWhole ? [] : writes.filter((write) => isKnown(key, write));
@@ -347,6 +354,10 @@ function packing(question: Knowing): (key: string, record: StoredRecord) => Pack
     out.list(known, encodeName);
     out.varint(writes.length - known.length);
     for (const write of writes) if (!known.includes(write)) encodeWrite(out, write);
+    if (change !== undefined && writes.length > known.length) {
+      out.varint(change.version);
+      out.varint(change.lastVersion);
+    }
     return [key, out.buffer.subarray(start, out.length)];
   };
 }
@@ -370,6 +381,7 @@ interface Changed {
   readonly key: string;
   /** That of its first change. */
   readonly version: number;
+  lastVersion: number;
   /** Set if nothing else has happened than one change of its record. */
   isOnlyRecord: boolean;
 }
@@ -402,8 +414,14 @@ async function changedKeys(
     walkedCount += commit.changes.length;
     for (const { key, entry } of changes) {
       const before = changed.get(key);
-      if (before !== undefined) before.isOnlyRecord = false;
-      else changed.set(key, { key, version, isOnlyRecord: entry !== undefined });
+      if (before !== undefined) {
+        Object.assign(before, { isOnlyRecord: false, lastVersion: version });
+      } else {changed.set(key, {
+          key,
+          version,
+          lastVersion: version,
+          isOnlyRecord: entry !== undefined,
+        });}
     }
   }
   return { changed: [...changed.values()], version, stop: Infinity };
@@ -418,13 +436,14 @@ function offering(
   const isKnown = knowing(question);
   const pack = packing(question);
   const doubted = new Map(question.doubted);
-  return ({ key, isOnlyRecord }) => {
+  return (change) => {
+    const { key, isOnlyRecord } = change;
     const record = readRecord(key, { store, links, version });
     const { writes, toldAt, isStored } = record;
     if (isOnlyRecord && !isStored) return undefined;
     const isOld = writes.length > 0 && toldAt <= after && !hasMovedExpiry(writes) &&
       writes.every((one) => isKnown(key, one) && !covers(doubted, one));
-    return isOld ? undefined : pack(key, record);
+    return isOld ? undefined : pack(key, record, change);
   };
 }
 

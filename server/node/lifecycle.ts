@@ -9,6 +9,13 @@
 export { Node } from "./node.ts";
 export { archivedKeys, planArchiveRead } from "../backup/restore/archived_keys.ts";
 export * from "../backup/restore/archived_writes.ts";
+export {
+  type Content,
+  withEdit,
+  withIncrement,
+  withLostFields,
+} from "../../sharding/shard/conflicts/rebase.ts";
+export { unknownSite } from "../../sharding/shard/model/origin.ts";
 export { restoreFolder, traceRestore } from "../backup/restore/restored_folder.ts";
 export { planRecovery, type RecoveryPlan } from "../backup/fencing/recovery_plan.ts";
 export { unfencedRefusal } from "../backup/standby/unfenced_refusal.ts";

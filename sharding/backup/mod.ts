@@ -244,9 +244,13 @@ export {
   valueExpiry,
   valueWriter,
   withLaterExpiry,
-  type WriterNames,
-  writerNames,
 } from "../shard/model/value.ts";
+export {
+  type Attribution,
+  attributionOf,
+  originTimeOf,
+  unknownAttribution,
+} from "../shard/model/origin.ts";
 export type { StoredEntry } from "../shard/api/database.ts";
 export { isBatchRecordKey } from "../shard/model/batch_record.ts";
 export { isClientRecord, requestTreeKey, unpackRecord } from "../shard/model/request_memory.ts";

@@ -16,7 +16,9 @@ import {
   SegmentMerge,
 } from "../../../storage/mod.ts";
 import {
+  attributionOf,
   decodeValue,
+  originTimeOf,
   prefixRange,
   roleFlagsOf,
   type StoredEntry,
@@ -62,7 +64,7 @@ export function planArchiveRead(
 export async function* archivedKeys(
   reading: ArchiveReadOptions,
   { to, prefix = "", isExactKey = false }: KeySelection,
-): AsyncGenerator<StoredEntry, void, undefined> {
+): AsyncGenerator<StoredEntry & { readonly originTime?: number }, void, undefined> {
   const { store, folder, disk, scratchDirectory: directory, clock } = reading;
   const scratch = openScratch({ disk, directory });
   try {
@@ -85,7 +87,9 @@ export async function* archivedKeys(
       if (kind === EntryKind.tombstone || merge.isDropped) continue;
       const value = archivedValue(source.slice(valueStart, valueEnd), version);
       if ((value.expiresAt ?? Infinity) <= to) continue;
-      yield { key: userKeyOf(key), ...value };
+      const writer = valueWriter(source, valueStart, valueEnd);
+      const originTime = writer.includes("\n") && originTimeOf(attributionOf(writer, version));
+      yield { key: userKeyOf(key), ...value, ...originTime && { originTime } };
     }
   } finally {
     disk.removeDirectory(directory);

@@ -8,11 +8,13 @@
 import type { Clock } from "../../../storage/env/mod.ts";
 import {
   changesWithin,
+  endOfPrefix,
   EntryKind,
   type FetchedSegment,
   fetchSegment,
   findRoute,
   ifIntact,
+  linkSpaces,
   listHistory,
   newestEndOf,
   openScratch,
@@ -26,21 +28,22 @@ import {
   touchesPrefix,
 } from "../../../storage/mod.ts";
 import {
+  type Attribution,
+  attributionOf,
   decodeTombstone,
   decodeValue,
   type KeyRange,
   roleFlagsOf,
   type StoredEntry,
   treeRange,
+  unknownAttribution,
   userKeyOf,
   valueWriter,
-  type WriterNames,
-  writerNames,
 } from "../../../sharding/backup/mod.ts";
 import type { ArchiveReadOptions } from "./archived_keys.ts";
 
 /** A write in the archived log. */
-export interface ArchivedWrite extends WriterNames {
+export interface ArchivedWrite extends Attribution {
   /** The key, or the prefix of a drop. */
   readonly key: string;
   readonly version: number;
@@ -52,7 +55,7 @@ export interface WriteSearch {
   readonly range: KeyRange;
   /** All kinds by default. A drop counts as a delete too. */
   readonly kind?: ArchivedWrite["kind"];
-  /** Only the writes above this version. */
+  /** Only the writes that were made after this version, at whichever site. */
   readonly after: number;
   /** The part of the timeline that belongs to the searched history, as in `HistoryPart`; all of it by default. */
   readonly through?: number;
@@ -117,6 +120,7 @@ export async function findWrites(
   const visit = (write: ArchivedWrite): void => {
     const isDrop = kind === "delete" && write.kind === "drop";
     if (kind !== undefined && write.kind !== kind && !isDrop) return;
+    if (write.origins?.every(({ time = Infinity }) => time <= after)) return;
     count++;
     search.onMatch?.(write);
     // A batch is in key order, so all its matches must be seen. This bounds the memory that they take.
@@ -229,8 +233,9 @@ async function visitWrites(
     .flatMap((step) => changesWithin(step.fetched.metadata.changes, step)?.drops ?? [])
     .filter(({ prefix }) => touchesPrefix(range, prefix));
   for (const { prefix, version } of drops) {
-    visit({ key: userKeyOf(prefix), version, kind: "drop", ...writerNames("") });
+    visit({ key: userKeyOf(prefix), version, kind: "drop", node: "", token: "" });
   }
+  const joins = await joinVersions(steps, { scratch, clock });
   using merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all", range });
   for (; merge.cursor !== undefined; merge.next()) {
     const { key, version, source, valueStart, valueEnd } = merge.cursor;
@@ -238,11 +243,26 @@ async function visitWrites(
     const writer = kind === "put"
       ? valueWriter(source, valueStart, valueEnd)
       : decodeTombstone(source, valueStart, valueEnd).writer;
+    const named = attributionOf(writer, version);
+    // Before peer protocol 20, a received write that merged with a local one left the local writer.
+    const isMisnamed = named.origins === undefined && named.node !== "" && joins.has(version);
     visit(
-      { key: userKeyOf(key), version, kind, ...writerNames(writer) },
+      { key: userKeyOf(key), version, kind, ...isMisnamed ? unknownAttribution : named },
       kind === "put"
         ? { ...decodeValue(source.subarray(valueStart, valueEnd), version), ...roleFlagsOf(writer) }
         : undefined,
     );
   }
+}
+
+/** Returns the versions of the commits that links made. Each of them also stores the link's position. */
+async function joinVersions(
+  steps: readonly (SearchStep & { readonly fetched: FetchedSegment })[],
+  reading: { readonly scratch: Scratch; readonly clock: Clock },
+): Promise<ReadonlySet<number>> {
+  const range = { start: linkSpaces.state, end: endOfPrefix(linkSpaces.state) };
+  const versions = new Set<number>();
+  using merge = await SegmentMerge.open(steps, { ...reading, keeps: "all", range });
+  for (; merge.cursor !== undefined; merge.next()) versions.add(merge.cursor.version);
+  return versions;
 }

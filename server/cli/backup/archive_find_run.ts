@@ -5,6 +5,7 @@
  */
 import { type ArchivedWrite, findWrites, type FoundWrites } from "../../node/lifecycle.ts";
 import {
+  originTimeOf,
   type Period,
   periodsOf,
   prefixRange,
@@ -75,8 +76,9 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const wantedCount = options.since === undefined ? countMaxDefault : Infinity;
   const countMax = Math.max(limit + 1, isJson ? 0 : wantedCount);
   let count = 0;
+  let undatedCount = 0;
   /** The matches in the history of the newest one. */
-  const own = { count: 0, earliest: Infinity };
+  const own = { count: 0, earliest: Infinity, latest: 0 };
   try {
     for (const period of periodsToSearch(timelines, archive.own)) {
       const { folder, through, pendingLog } = period;
@@ -98,11 +100,13 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
         );
       }
       if (count === 0) timeline = period.timeline.folder;
-      const onMatch = ({ version }: ArchivedWrite): void => {
+      const onMatch = (write: ArchivedWrite): void => {
         count++;
+        if (write.cluster !== undefined && originTimeOf(write) === undefined) undatedCount++;
         if (period.timeline.folder !== timeline) return;
         own.count++;
-        own.earliest = Math.min(own.earliest, version);
+        own.earliest = Math.min(own.earliest, madeAt(write));
+        own.latest = Math.max(own.latest, madeAt(write));
       };
       const search = { range, kind, after, through, pendingLog, limit, countMax: countMax - count };
       const found = await findWrites({ ...reading, folder }, { ...search, onMatch });
@@ -118,9 +122,17 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
         `${localTimeText(to)}: writes may be missing\n`,
     );
   }
+  if (undatedCount > 0) {
+    io.writeError(
+      `the archive lacks the original time of ${counted(undatedCount, "write")} from linked ` +
+        "sites, so their arrival counts instead; undo and restore skip their keys\n",
+    );
+  }
   if (isJson) {
     if (count > limit) io.writeError("more writes match; raise --limit to list them\n");
-    for (const { key, version, kind: op, node, token, label } of writes) {
+    for (const write of writes) {
+      const { key, version, kind: op, node, token, label, cluster } = write;
+      const originTime = originTimeOf(write);
       const rest = {
         versionstamp: versionstampText(version),
         time: timeText(version),
@@ -128,6 +140,8 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
         node,
         token,
         label,
+        cluster,
+        originTime: originTime === undefined ? undefined : timeText(originTime),
       };
       await io.write(`{${keyJson(key)},${JSON.stringify(rest).slice(1)}\n`);
     }
@@ -136,12 +150,12 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   await printTable(
     io,
     ["time", "op", "key", "by", "versionstamp"],
-    writes.map(({ key, version, kind, ...writer }) => [
-      localTimeText(version),
-      kind,
-      shownKey({ keyBase64: btoa(key) }),
-      writerText(writer),
-      versionstampText(version),
+    writes.map((write) => [
+      localTimeText(madeAt(write)),
+      write.kind,
+      shownKey({ keyBase64: btoa(write.key) }),
+      writerText(write),
+      versionstampText(write.version),
     ]),
   );
   const [newest] = writes;
@@ -173,7 +187,7 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   } else {
     const selection = shellOptions({
       since: versionstampText(own.earliest - 1),
-      until: versionstampText(newest.version),
+      until: versionstampText(own.latest),
       op: kind,
       from: options.from,
       target: options.target,
@@ -187,15 +201,20 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
       }${others}${shown}`,
       `to preview undoing exactly these: ankylo undo${server}${keys}${selection} --diff`,
     );
-    if (own.earliest < newest.version) {
+    if (own.earliest < own.latest) {
       lines.push(
         `to preview reverting every write since the first of them: ${restoreBefore(own.earliest)}`,
       );
     }
   }
-  const kept = own.earliest < newest.version ? ", which keeps the earlier ones" : "";
-  lines.push(`to preview the state before the latest one${kept}: ${restoreBefore(newest.version)}`);
+  const kept = own.earliest < own.latest ? ", which keeps the earlier ones" : "";
+  lines.push(`to preview the state before the latest one${kept}: ${restoreBefore(own.latest)}`);
   await io.write(`${lines.join("\n")}\n`);
+}
+
+/** Returns when a write was made at its site or, if that is unknown, when it arrived. */
+function madeAt(write: ArchivedWrite): number {
+  return originTimeOf(write) ?? write.version;
 }
 
 /** Returns the periods of the cluster's history, newest first, and then those of the other histories. */

@@ -57,7 +57,8 @@ async function runHistory(io: CliIo, text: string, options: HistoryOptions): Pro
 
 function rowOf(version: HistoryVersion, withValues: boolean): string[] {
   const { versionstamp, time, op, contentType, expiresAt } = version;
-  const row = [versionstamp, time, op, contentType ?? "", expiresAt ?? "", writerText(version)];
+  const by = writerText(version) + (version.originTime ? ` at ${version.originTime}` : "");
+  const row = [versionstamp, time, op, contentType ?? "", expiresAt ?? "", by];
   if (withValues) row.splice(3, 0, shownValue(version));
   return row;
 }

@@ -15,9 +15,9 @@ export const VersionList = ({ versions, index, choose }) =>
       htm`<li key=${version.versionstamp}>
         <button aria-current=${place === index} onClick=${() => choose(place)}>
           <b>${summarise(versions[place + 1], version)}</b>
-          <span class="soft small">${version.token || version.node || version.op}, ${
-        ago(version.time)
-      }</span>
+          <span class="soft small">${version.token || version.node || version.op}${
+        version.cluster && ` in ${version.cluster}`
+      }, ${ago(version.originTime ?? version.time)}</span>
         </button>
       </li>`
     )

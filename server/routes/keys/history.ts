@@ -8,6 +8,7 @@ import {
   type Condition,
   type KeyHistory,
   type KeyVersion,
+  originTimeOf,
   ShardError,
   type StoredValue,
 } from "../../node/mod.ts";
@@ -78,7 +79,11 @@ export const historySchema = objectSchema("History", {
     node: described("string", "Node that received the write; empty for expire and drop"),
     token: described("string", "Name of the access token; empty without one"),
     "label?": described("string", "Label of the transaction, if it had one"),
-    "cluster?": described("string", "Origin cluster of a replicated write"),
+    "cluster?": described(
+      "string",
+      "Origin cluster of a replicated write; ? if it was not recorded",
+    ),
+    "originTime?": described(time, "When a replicated write was made in its origin cluster"),
   })),
   oldest: described(versionstamp, "Older versions may have been vacuumed"),
   oldestTime: time,
@@ -282,7 +287,10 @@ export function keyVersionJson(entry: KeyVersion, shape: EntryShape): string {
   const stored = value === undefined
     ? ""
     : `,${contentJson(value, shape)},"expiresAt":${expiresAtJson(value)}${leaseJson(value)}`;
-  const writer = JSON.stringify({ node, token, label, cluster }).slice(1, -1);
+  const writer = JSON.stringify({ node, token, label, cluster, ...originTimeField(entry) }).slice(
+    1,
+    -1,
+  );
   return `{"versionstamp":"${versionstampText(version)}","time":"${
     timeText(version)
   }","op":"${kind}"${stored},${writer}}`;
@@ -298,5 +306,17 @@ export function keyVersionObject(entry: KeyVersion, shape: EntryShape) {
   };
   const versionstamp = versionstampText(version);
   const writer = { node, token, ...label !== undefined && { label }, ...cluster && { cluster } };
-  return { versionstamp, time: timeText(version), op: kind, ...stored, ...writer };
+  return {
+    versionstamp,
+    time: timeText(version),
+    op: kind,
+    ...stored,
+    ...writer,
+    ...originTimeField(entry),
+  };
+}
+
+function originTimeField(entry: KeyVersion): { readonly originTime: string } | undefined {
+  const version = originTimeOf(entry);
+  return version === undefined ? undefined : { originTime: timeText(version) };
 }

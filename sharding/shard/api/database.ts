@@ -24,7 +24,8 @@ import type { FieldValue } from "../documents/fields.ts";
 import type { Query } from "../documents/language.ts";
 import type { RequestIdentity, RetryScope } from "../model/request_memory.ts";
 import type { RetentionTerm } from "../model/retention_rules.ts";
-import type { NewValue, StoredValue, WriterNames } from "../model/value.ts";
+import type { NewValue, StoredValue } from "../model/value.ts";
+import type { Attribution } from "../model/origin.ts";
 import type { ItemRoles, RoleFlags } from "../model/item_role.ts";
 import type { TotalsState } from "./totals_state.ts";
 import type { Plan, PlanWishes } from "./query_plan.ts";
@@ -468,7 +469,7 @@ export interface KeyHistory {
 }
 
 /** Change of a key at one version. */
-export interface KeyVersion extends WriterNames {
+export interface KeyVersion extends Attribution {
   readonly version: number;
   readonly kind: "set" | "delete" | "expire" | "drop";
   /** Value of a `set`. */

@@ -4,7 +4,8 @@
  * @module
  */
 import type { RoleFlags } from "../model/item_role.ts";
-import type { StoredValue, WriterNames } from "../model/value.ts";
+import type { Attribution } from "../model/origin.ts";
+import type { StoredValue } from "../model/value.ts";
 
 /** A position among writes, which are sorted by key and then newest first. */
 export interface WritePosition {
@@ -21,10 +22,10 @@ export interface WritesQuestion {
 }
 
 /** A put, or without a value a delete. */
-export interface PastWrite extends WritePosition, WriterNames {
+export interface PastWrite extends WritePosition, Attribution {
   readonly value?: StoredValue & RoleFlags;
   /** The value that the key had at `after`. Only its first write on a page has it. */
-  readonly base?: StoredValue & RoleFlags;
+  readonly base?: StoredValue & RoleFlags & { readonly originTime?: number };
   /** Set between shards if the values have been left out. */
   readonly isDeferred?: true;
 }

@@ -15,6 +15,7 @@ import { ByteReader, type ByteWriter, UnknownFormatError } from "../../../storag
 import { linkSpaces } from "../../../storage/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { valueWriter } from "../model/value.ts";
+import { attributedValue, withOriginTime } from "./causes.ts";
 import {
   decodeMarker,
   type EntryWrite,
@@ -35,7 +36,15 @@ import {
   written,
 } from "./rule.ts";
 import { identityAt, isLinked, keepMicrosDefault, mayHaveRecord, policyOf } from "./settings.ts";
-import { byRank, expiryOfWrite, isOutdone, isOver, type View, viewOf } from "./view.ts";
+import {
+  byRank,
+  expiryOfWrite,
+  isOutdone,
+  isOver,
+  isSameValue,
+  type View,
+  viewOf,
+} from "./view.ts";
 import {
   covers,
   decodeName,
@@ -170,7 +179,8 @@ export function changeWrites(
 ): readonly TreeWrite[] {
   const before = readRecord(key, context);
   if ("met" in change) return tidied(key, { before, ...change }, context);
-  const outcome = joined(before.writes, change);
+  const fresh = context.links.mergeRules ? change.fresh.map(withOriginTime) : change.fresh;
+  const outcome = joined(before.writes, { ...change, fresh });
   return outcome === undefined ? [] : treeWrites(key, { before, outcome }, context);
 }
 
@@ -236,7 +246,10 @@ export function treeWrites(
   const { writes, isTold = false } = outcome;
   const isTidied = tidyAwayMicros !== undefined;
   const view = viewOf(writes, version, links);
-  const { envelope } = view;
+  const isUntouched = !isLocal && isSameEnvelope(view.envelope, before.shown?.bytes);
+  const envelope = view.envelope !== undefined && links.mergeRules !== undefined && !isUntouched
+    ? attributedValue(view.envelope, { view, before: before.writes })
+    : view.envelope;
   const lostSince = view.lost.length === 0
     ? noneLost
     : new Map(view.lost.map((one) => [one, before.lostSince.get(one) ?? version]));
@@ -265,8 +278,11 @@ export function treeWrites(
   const record = isPlain
     ? undefined
     : { writes, toldAt, dueAt, deadSince, droppedCount, lostSince };
-  const entries = entryWrites(key, { before, record, view }, links);
-  const isSame = isSameEnvelope(envelope, before.shown?.bytes);
+  const entries = entryWrites(key, { before, record, view: { ...view, envelope } }, links);
+  // The record does not refer to an attributed copy, so the key may keep an equal value by another writer.
+  const isSame = envelope !== view.envelope && envelope && before.shown
+    ? isSameValue(envelope, before.shown.bytes)
+    : isSameEnvelope(envelope, before.shown?.bytes);
   if (isSame && !(isLocal && envelope !== undefined)) return entries;
   const deleting = isLocal || envelope !== undefined ? undefined : view.top?.envelope;
   const writer = deleting && valueWriter(deleting, 0, deleting.length);

@@ -18,7 +18,7 @@ import {
   writerNames,
 } from "../model/value.ts";
 import { countEnvelope } from "./count.ts";
-import { takenEnvelope } from "./merge.ts";
+import { lostFields, takenEnvelope } from "./merge.ts";
 import { prefetchRecord, readRecord, type RecordReading } from "./record.ts";
 import type { LinkSettings } from "./settings.ts";
 import { byRank, expiryOfWrite, restOf, type View, viewOf } from "./view.ts";
@@ -35,6 +35,10 @@ export interface ConflictName {
 export interface Conflict extends ConflictName {
   readonly shown: ConflictSide;
   readonly lost: ConflictSide;
+  /** On request: the version at which the write was found lost here. */
+  readonly lostAt?: number;
+  /** On request, if only some of its fields have lost: a document of those. */
+  readonly fields?: StoredValue;
   /** Set between shards if the values have been left out. */
   readonly isDeferred?: true;
 }
@@ -60,6 +64,8 @@ export interface ConflictQuestion {
   readonly limit: number;
   /** Most bytes of keys and values, though there is always one conflict. */
   readonly sizeBytesMax: number;
+  /** Asks for `lostAt` and `fields`. */
+  readonly withDetails?: boolean;
 }
 
 /** A page of conflicts. */
@@ -72,7 +78,7 @@ export interface ConflictPage {
 
 /** Reads a page. @throws {ShardError} `deadline_exceeded`. @throws {StorageError} */
 export async function readConflicts(
-  { range, after, limit, sizeBytesMax }: ConflictQuestion,
+  { range, after, limit, sizeBytesMax, withDetails }: ConflictQuestion,
   reading: Omit<WalkOptions, "range"> & Pick<RecordReading, "store"> & {
     readonly links: LinkSettings;
   },
@@ -86,7 +92,7 @@ export async function readConflicts(
   let hasMore = false;
   const prefetch = ({ key }: CursorEntry) => prefetchRecord(key.slice(marker.length), reading);
   await walkRange({ ...reading, range: markers, prefetch }, (cursor) => {
-    for (const conflict of conflictsOf(cursor.key.slice(marker.length), reading)) {
+    for (const conflict of conflictsOf(cursor.key.slice(marker.length), reading, withDetails)) {
       if (after !== undefined && byName(conflict, after) <= 0) continue;
       sizeBytes += conflictSizeOf(conflict);
       hasMore = conflicts.length === limit || (sizeBytes > sizeBytesMax && conflicts.length > 0);
@@ -99,8 +105,9 @@ export async function readConflicts(
 }
 
 /** Returns what a conflict adds to the size of a page. */
-export function conflictSizeOf({ key, shown, lost }: Conflict): number {
-  return key.length + (shown.value?.bytes.length ?? 0) + (lost.value?.bytes.length ?? 0);
+export function conflictSizeOf({ key, shown, lost, fields }: Conflict): number {
+  return key.length + (fields?.bytes.length ?? 0) + (shown.value?.bytes.length ?? 0) +
+    (lost.value?.bytes.length ?? 0);
 }
 
 /** Makes one page of those of several shards. It ends where the first of them has more. */
@@ -142,7 +149,7 @@ export function takenValue(write: Write, view: View): Uint8Array | undefined {
   return withExpiry(taken, expiry.beaten.includes(write) ? expiryOfWrite(write) : expiry.at);
 }
 
-function conflictsOf(key: string, reading: RecordReading): Conflict[] {
+function conflictsOf(key: string, reading: RecordReading, withDetails = false): Conflict[] {
   const record = readRecord(key, reading);
   const view = viewOf(record.writes, reading.version, reading.links);
   if (view.lost.length === 0) return [];
@@ -165,11 +172,14 @@ function conflictsOf(key: string, reading: RecordReading): Conflict[] {
     const winner = ranked.find((one) => one !== write) ?? write;
     const shown = sideOf(winner, view.envelope, record.shown?.version);
     const lost = sideOf(write, lostEnvelope(write, view), write.version);
+    const fields = withDetails ? lostFields(view, write) : undefined;
     return {
       key,
       name: nameText(write),
       shown,
       lost: write.isAmount ? { ...lost, op: "add" } : lost,
+      ...withDetails && { lostAt: record.lostSince.get(write) ?? reading.version },
+      ...fields && { fields: decodeValue(fields, 0) },
     };
   }).sort(byName);
 }

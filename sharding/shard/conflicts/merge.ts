@@ -187,6 +187,26 @@ export function takenEnvelope({ merge }: { readonly merge?: Merge }, lost: Write
   return withText(merge.envelope, taken(document, merge.document, "")) ?? lost.envelope;
 }
 
+/** Returns a document of only the fields that a write has lost; undefined if it has lost as a whole. */
+export function lostFields(
+  { merge }: { readonly merge?: Merge },
+  lost: Write,
+): Uint8Array | undefined {
+  const document = isPartly(lost, merge) ? documentOf(lost) : undefined;
+  if (merge === undefined || document?.kind !== merge.document.kind) return undefined;
+  const pruned = (field: Field, path: string): Field | undefined => {
+    if (!leavesOf(field, path).some((leaf) => merge.open.has(leaf))) return undefined;
+    if (field.children.size === 0) return field;
+    const children = [...field.children].flatMap(([name, child]) => {
+      const kept = pruned(child, pathOf(path, name));
+      return kept === undefined ? [] : [[name, kept] as const];
+    });
+    return parentOf({ ...field, children: new Map(children) });
+  };
+  const fields = pruned(document, "");
+  return fields && withText(lost.envelope, fields);
+}
+
 /** Tells whether `open` says which fields a lost write has lost. Else it has lost all. */
 function isPartly(lost: Write, merge: Merge | undefined): merge is Merge {
   return merge !== undefined && merge.parts.some((part) => knew(part, lost));

@@ -8,7 +8,8 @@
  *    bit 6     an expiry follows: in the tree the version from which on the value has expired, in a
  *              command the time to live after the command's version, in microseconds
  *    bit 7     a writer follows: node, "/", token, and perhaps a line break and a label, in UTF-8.
- *              A write that came over a link has the name of its cluster as a third line.
+ *              A write that came over a link has the name of its cluster as a third line,
+ *              and its time as a fourth (`origin.ts`).
  *              Leading spaces encode a role (`item_role.ts`)
  * ```
  *
@@ -315,6 +316,20 @@ export function withExpiry(envelope: Uint8Array, expiry: number): Uint8Array {
   return changed;
 }
 
+/** Returns a copy of an envelope with another writer. @param out Receives it, if given. */
+export function withWriter(
+  envelope: Uint8Array,
+  writer: string,
+  out: ByteWriter = new ByteWriter(envelope.length + writer.length + 2),
+): Uint8Array {
+  const start = out.length;
+  out.u8(writer === "" ? envelope[0] & ~flagWriter : envelope[0] | flagWriter);
+  if ((envelope[0] & expiryFlag) !== 0) out.bytes(envelope.subarray(1, 1 + expirySizeBytes));
+  if (writer !== "") out.latin1Prefixed(writer);
+  out.bytes(envelope.subarray(contentTypeStart(envelope, 0, envelope.length)));
+  return out.buffer.subarray(start, out.length);
+}
+
 /** Returns the version at which a value that is written at `version` expires. */
 export function expiryOf(version: number, ttlMicros: number): number {
   return Math.min(version + ttlMicros, Number.MAX_SAFE_INTEGER - 1);
@@ -450,7 +465,9 @@ export function writerNames(writer: string): WriterNames {
   const names = slash < 0
     ? { node: who, token: "" }
     : { node: who.slice(0, slash), token: who.slice(slash + 1) };
-  if (cluster !== undefined) return { ...names, ...label !== "" && { label }, cluster };
+  if (cluster !== undefined) {
+    return { ...names, ...label !== "" && { label }, ...cluster && { cluster } };
+  }
   return label === undefined ? names : { ...names, label };
 }
 

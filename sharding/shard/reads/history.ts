@@ -22,7 +22,10 @@ import {
   ruleOf,
 } from "../../../storage/mod.ts";
 import type { HistoryOptions, KeyHistory, KeyVersion, StoredValue } from "../api/database.ts";
+import { retainedAttribution } from "../conflicts/causes.ts";
+import { linksOf } from "../conflicts/settings.ts";
 import { checkDeadline } from "../model/failures.ts";
+import { userKeyOf } from "../model/key_codec.ts";
 import type { ReadStore, StoreEntry } from "../model/replica_store.ts";
 import {
   decodeTombstone,
@@ -31,13 +34,15 @@ import {
   TombstoneCause,
   valueExpiry,
   valueWriter,
-  writerNames,
 } from "../model/value.ts";
 import { waitForDisk } from "./cold_reads.ts";
 
 const noBytes = new Uint8Array(0);
 const sizeBytesDefault = 16_777_216;
 const stepsPerLook = 64;
+
+/** A version whose writer has not been read yet. */
+type StoredVersion = Pick<KeyVersion, "version" | "kind" | "value"> & { readonly writer: string };
 
 /** A tree, and the version up to which it is read. */
 export interface HistorySource {
@@ -71,8 +76,18 @@ export async function readHistory(
     if (entry !== undefined && !walk.takes(entry)) break;
     if (entry === undefined || ++count % stepsPerLook === 0) await task.pause();
   }
+  const [key, links] = [userKeyOf(treeKey), linksOf(horizons.catalog)];
+  const versions: KeyVersion[] = [];
+  for (const { writer, ...one } of walk.versions) {
+    const reading = { store, links, version: one.version };
+    versions.push({
+      ...one,
+      ...await task.lookup(() => retainedAttribution(key, writer, reading)),
+    });
+    if (++count % stepsPerLook === 0) await task.pause();
+  }
   return {
-    versions: walk.versions,
+    versions,
     hasMore: walk.hasMore,
     oldestVersion: horizonOf(horizons, treeKey),
     version,
@@ -121,7 +136,7 @@ const dropEntry: StoreEntry = { ...expiryEntry, source: expiredTombstone.slice()
 
 /** Decides for each entry, newest first, whether it is shown. */
 class HistoryWalk {
-  readonly versions: KeyVersion[] = [];
+  readonly versions: StoredVersion[] = [];
   hasMore = false;
   readonly #options: HistoryOptions;
   readonly #horizon: number;
@@ -175,15 +190,14 @@ class HistoryWalk {
   }
 }
 
-function keyVersion(entry: StoreEntry, withoutValues: boolean): KeyVersion {
+function keyVersion(entry: StoreEntry, withoutValues: boolean): StoredVersion {
   const { version, kind, source, valueStart, valueEnd } = entry;
   if (kind === EntryKind.tombstone) {
     const { isExpired, writer } = decodeTombstone(source, valueStart, valueEnd);
     const said = source === dropEntry.source ? "drop" : isExpired ? "expire" : "delete";
-    return { version, kind: said, value: undefined, ...writerNames(writer) };
+    return { version, kind: said, value: undefined, writer };
   }
   const decoded = decodeValue(source.subarray(valueStart, valueEnd), version);
   const value: StoredValue = withoutValues ? { ...decoded, bytes: noBytes } : decoded;
-  const names = writerNames(valueWriter(source, valueStart, valueEnd));
-  return { version, kind: "set", value, ...names };
+  return { version, kind: "set", value, writer: valueWriter(source, valueStart, valueEnd) };
 }

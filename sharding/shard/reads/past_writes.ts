@@ -24,13 +24,16 @@ import type {
   WritesQuestion,
 } from "../api/past_writes.ts";
 import { contains, oldestRecorded } from "../commands/range_check.ts";
+import { retainedAttribution } from "../conflicts/causes.ts";
+import { type Links, linksOf } from "../conflicts/settings.ts";
 import { ChangeKind, changesOf } from "../model/change_record.ts";
 import { ShardError } from "../model/errors.ts";
 import { checkDeadline, resharding } from "../model/failures.ts";
 import { roleFlagsOf } from "../model/item_role.ts";
 import { commonRange, prefixRange, treeKeyOf, treeRange, userKeyOf } from "../model/key_codec.ts";
+import { attributionOf, originTimeOf } from "../model/origin.ts";
 import type { ReadStore } from "../model/replica_store.ts";
-import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../model/value.ts";
+import { decodeTombstone, decodeValue, valueWriter } from "../model/value.ts";
 import { waitForDisk } from "./cold_reads.ts";
 import { completedWithin, type DeferringRequest, defers } from "./deferred_values.ts";
 import type { ReadContext } from "./dispatcher.ts";
@@ -56,20 +59,21 @@ export const writesRead: RangeRead<WritesRequest, WritesPage> = rangeRead({
       .map(({ prefix, version }) => ({ prefix: userKeyOf(prefix), version }))
       .filter(({ prefix }) => commonRange(range, prefixRange(prefix)) !== undefined);
     const pages: WritesPage[] = [{ writes: [], drops, version: at }];
+    const links = linksOf(replica.horizons.catalog);
     const trees = after < at ? replica.store.shards ?? [replica.store] : [];
     const part = {
       ...splitWrites(request, trees.length),
       ...trees.length > 1 && { mayDefer: true },
     };
     for (const tree of trees) {
-      pages.push(await readTree(tree, part, task));
+      pages.push(await readTree(tree, part, { task, links }));
       await task.pause();
     }
     const merged = mergeWrites(pages, request);
     if (trees.length <= 1) return merged;
     return await completeWrites(merged, request, (key, one) => {
       const tree = replica.store.treeOf?.(treeKeyOf(key)) ?? replica.store;
-      return readTree(tree, { ...one, range: { start: key, end: `${key}\0` } }, task);
+      return readTree(tree, { ...one, range: { start: key, end: `${key}\0` } }, { task, links });
     });
   },
   complete: completeWrites,
@@ -130,7 +134,7 @@ function openTask(
 async function readTree(
   tree: ReadStore,
   request: WritesRequest,
-  task: ReadTask,
+  { task, links }: { readonly task: ReadTask; readonly links: Links | undefined },
 ): Promise<WritesPage> {
   const { range, from, after, at, limit, sizeBytesMax } = request;
   const writes: PastWrite[] = [];
@@ -159,11 +163,14 @@ async function readTree(
       : undefined;
     // Early releases wrote a tombstone for an expiry.
     if (tombstone?.isExpired) continue;
-    const writer = writerNames(tombstone?.writer ?? valueWriter(source, valueStart, valueEnd));
+    const text = tombstone?.writer ?? valueWriter(source, valueStart, valueEnd);
     const isLarge = defers(request, valueEnd - valueStart);
     const value = tombstone || isLarge
       ? undefined
       : valueIn(source.slice(valueStart, valueEnd), version);
+    const writer = await task.lookup(() =>
+      retainedAttribution(key, text, { store: tree, links, version })
+    );
     const base = isLarge || writes.at(-1)?.key === key ? undefined : await task.lookup(() => {
       const found = tree.get(treeKey, after);
       if (found && defers(request, found.bytes.length)) return "deferred";
@@ -210,9 +217,14 @@ function sizeOf({ key, value, base }: PastWrite): number {
   return writeOverheadBytes + key.length + (value?.bytes.length ?? 0) + (base?.bytes.length ?? 0);
 }
 
-function valueIn(envelope: Uint8Array, version: number): PastWrite["value"] {
-  const flags = roleFlagsOf(valueWriter(envelope, 0, envelope.length));
-  return { ...decodeValue(envelope, version), ...flags };
+function valueIn(envelope: Uint8Array, version: number): PastWrite["base"] {
+  const writer = valueWriter(envelope, 0, envelope.length);
+  const originTime = writer.includes("\n") && originTimeOf(attributionOf(writer, version));
+  return {
+    ...decodeValue(envelope, version),
+    ...roleFlagsOf(writer),
+    ...originTime && { originTime },
+  };
 }
 
 function splitWrites(request: WritesRequest, partCount: number): WritesRequest {
