@@ -41,6 +41,7 @@ export interface Difference {
  * - `leased`: it was or is attached to a lease. It belongs to the holder, and a restored copy would stay forever.
  * - `locked`: it is a held lock. An earlier expiry would admit a second holder before the present one notices.
  * - `extended`: it has the same value, and only expires later.
+ * - `received`: a change that came over a link may include writes from before the target.
  * - `existingJobs`: its queue still has that job, under this key or another.
  * - `runningJobs`: it is a new job, but a worker has it.
  * - `undecidedJobs`: it is a job that may have moved here from a part of its queue that is not compared.
@@ -51,6 +52,7 @@ export const skipReasons = [
   "leased",
   "locked",
   "extended",
+  "received",
   "existingJobs",
   "runningJobs",
   "undecidedJobs",

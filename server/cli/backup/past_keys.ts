@@ -37,6 +37,8 @@ export interface PastKeys {
   readonly origin: "archived" | "retained";
   /** Yields them in key order. */
   entries(): AsyncGenerator<ExactEntry, void, undefined>;
+  /** Tells whether a key must stay, because a linked site may have written it before that version. */
+  keeps?(key: string): boolean | Promise<boolean>;
 }
 
 /** Returns the range parameters for a prefix, given with one character per byte, or for exactly that key. */

@@ -17,9 +17,10 @@ import type { CliIo } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { localTimeText, readMoment, withLocalTimes } from "../support/moment_argument.ts";
 import { clientOf } from "../support/verb_options.ts";
+import { withLinkedWrites } from "../undo/linked_restore.ts";
 import { UncoveredError } from "./archive_moment.ts";
 import type { ArchiveOptions } from "./archive_options.ts";
-import { copyRetainedKeys, keysInArchive, notCovered } from "./past_keys.ts";
+import { copyRetainedKeys, keysInArchive, notCovered, type PastKeys } from "./past_keys.ts";
 import { showPlan, showRetainedPlan } from "./restore_plan.ts";
 import { type PrefixOptions, restorePrefix } from "./restore_prefix.ts";
 import { openRestoreSource } from "./restore_source.ts";
@@ -93,11 +94,24 @@ function isUnavailable(error: unknown, source: Source): error is CliError | Arch
   return error instanceof UncoveredError || error instanceof ArchiveError;
 }
 
+function restoreFrom(
+  io: CliIo,
+  options: LiveOptions,
+  { past, folder }: { readonly past: PastKeys; readonly folder: string },
+): Promise<void> {
+  return withLinkedWrites(
+    io,
+    options,
+    past,
+    (past) => restorePrefix(io, options, { past, folder }),
+  );
+}
+
 const archived: Source = async (io, options, folder) => {
   const source = await openRestoreSource(io, options);
   if (options.dryRun === true) return () => showPlan(io, options, source);
   const past = keysInArchive(io, options, { ...source, folder });
-  return () => restorePrefix(io, options, { past, folder });
+  return () => restoreFrom(io, options, { past, folder });
 };
 
 const retained: Source = retainedSource({ ifEmpty: "accept" });
@@ -118,6 +132,6 @@ function retainedSource({ ifEmpty }: { readonly ifEmpty: "accept" | "skip" | "re
     io.writeError(`recovery target ${localTimeText(past.version)}, from retained versions\n`);
     if (past.isEmpty) io.writeError("no such key existed at the recovery target\n");
     if (options.dryRun === true) return () => showRetainedPlan(io, options, { past, startMs });
-    return () => restorePrefix(io, options, { past, folder });
+    return () => restoreFrom(io, options, { past, folder });
   };
 }

@@ -64,7 +64,10 @@ const changeTexts: Readonly<Record<ChangeKind, string>> = {
 };
 
 /** The numbers of differences, of skipped keys, and of the locks that the restore writes. */
-type Counts = Record<ChangeKind | SkipReason | "restoredLocks", number>;
+type Counts = Record<ChangeKind | SkipReason | "restoredLocks", number> & {
+  /** The first keys that are skipped as `received`, as they are shown. */
+  readonly receivedKeys: readonly string[];
+};
 
 /** What a restore has done so far. */
 interface Written {
@@ -127,7 +130,10 @@ export async function restorePrefix(
     );
   }
   if (options.diff === true) return;
-  if (total === 0) return io.writeError("nothing to restore\n");
+  if (total === 0) {
+    io.writeError("nothing to restore\n");
+    return checkNoneReceived(found);
+  }
   if (
     options.yes !== true && io.isInputTerminal && !io.confirm(`Write ${counted(total, "key")}?`)
   ) {
@@ -156,7 +162,7 @@ export async function restorePrefix(
     await printSkipped(io, notUnique, "whose unique value is taken");
   }
   if (notUnique.length === 0) {
-    if (left.length === 0) return;
+    if (left.length === 0) return checkNoneReceived(found);
     const skipped = `The restore skipped ${
       counted(left.length, "key")
     }; run it again to overwrite them`;
@@ -166,6 +172,12 @@ export async function restorePrefix(
     counted(notUnique.length, "key")
   }: another key has the unique value`;
   throw new CliError("not_unique", message);
+}
+
+function checkNoneReceived({ received }: Counts): void {
+  if (received === 0) return;
+  const message = `The restore skipped ${counted(received, "key")} that a linked site has changed`;
+  throw new CliError("keys_skipped", message, { exitCode: exitCodes.incomplete });
 }
 
 async function printSkipped(io: CliIo, keys: readonly string[], reason: string): Promise<void> {
@@ -188,6 +200,11 @@ function noticesOf(counts: Counts): string[] {
     leased > 0 && leasedText(leased),
     locked > 0 && `skipped ${counted(locked, "lock")} held at present`,
     extended > 0 && `kept the longer TTL of ${counted(extended, "key")} with an unchanged value`,
+    counts.received > 0 &&
+    `skipped ${counted(counts.received, "key")} whose change came over a link, and may include ` +
+      "writes from before the target; restore them at the site that wrote them: " +
+      counts.receivedKeys.map(visible).join(", ") +
+      (counts.received > shownCountMax ? " and others" : ""),
     existingJobs > 0 && `skipped ${counted(existingJobs, "job")} still in a queue`,
     runningJobs > 0 && `kept ${counted(runningJobs, "new job")} that workers have at present`,
     undecidedJobs > 0 &&
@@ -231,6 +248,8 @@ async function writeDifferences(
     leased: 0,
     locked: 0,
     extended: 0,
+    received: 0,
+    receivedKeys: [] as string[],
     existingJobs: 0,
     runningJobs: 0,
     undecidedJobs: 0,
@@ -267,7 +286,10 @@ async function writeDifferences(
       if (options.keyFormat === "tuple" && atob(found.keyBase64)[target.length] === "\xff") {
         continue;
       }
-      const difference = jobs.note(found);
+      const isWritten = found.skipped === undefined && (found.kind !== "new" || options.deleteNew);
+      const isKept = isWritten && await past.keeps?.(atob(found.keyBase64));
+      if (isKept && counts.received++ < shownCountMax) counts.receivedKeys.push(shownKey(found));
+      const difference = isKept ? undefined : jobs.note(found);
       if (difference === undefined) continue;
       if (!mayBeJob(difference)) count(difference);
       if (difference.skipped === undefined) {

@@ -25,10 +25,14 @@ export async function openArchivedHistory(
       const { since, until, request: { range: { start, end } } } = ledger.selection;
       const isInRange = (key: string): boolean => start <= key && (end === undefined || key < end);
       const gap = await log.read({ from: since, to: through }, (write, value) => {
-        const { key, version, kind: op, token, label } = write;
-        if (op !== "drop" && version <= until) ledger.countKeys(version, 1);
+        const { key, version, kind: op, token, label, origins } = write;
+        if (op !== "drop" && (version <= until || origins)) ledger.countKeys(version, 1);
         if (!isInRange(key) && !(op === "drop" && start.startsWith(key))) return;
-        ledger.addWrite(key, { version, op, token, label }, value && valueOf({ ...value, key }));
+        ledger.addWrite(
+          key,
+          { version, op, token, label, origins },
+          value && valueOf({ ...value, key }),
+        );
       });
       if (gap !== undefined) {
         throw new CliError(
@@ -49,8 +53,15 @@ export async function openArchivedHistory(
   };
 }
 
-function valueOf(entry: StoredEntry): PastValue {
+function valueOf(entry: StoredEntry & Pick<PastValue, "originTime">): PastValue {
   const { version, bytes, contentType, expiresAt, lease } = withRoleType(entry);
   const isLeased = lease !== undefined;
-  return { version, valueBase64: bytes.toBase64(), contentType, expiresAt, isLeased };
+  return {
+    version,
+    valueBase64: bytes.toBase64(),
+    contentType,
+    expiresAt,
+    isLeased,
+    originTime: entry.originTime,
+  };
 }

@@ -5,19 +5,31 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { createHash } from "node:crypto";
 import { DatabaseSync, type SQLInputValue, type StatementSync } from "node:sqlite";
+import type { Origin } from "../../node/mod.ts";
 import { isCompanion } from "../../queues/formats/job_copy.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
 import { roleInType } from "../../queues/formats/role_type.ts";
 import type { ExactEntry } from "../backup/exact_entries.ts";
 import { isLockEntry } from "../support/lock_entry.ts";
-import { type KeyEvent, KeyReplay, type Outcome, type ValueSummary } from "./key_replay.ts";
-import { parseLabel, type Selection, type Write } from "./selection.ts";
+import {
+  type Cause,
+  type KeyEvent,
+  KeyReplay,
+  type LostEvent,
+  type Outcome,
+  type ValueSummary,
+} from "./key_replay.ts";
+import { digestOf, rebaserOf } from "./rebaser.ts";
+import { parseLabel, type Selection, timeOf, type Write } from "./selection.ts";
 import { WriteTally } from "./tally.ts";
 
 /** A value from the retained history or the archive. Its content type includes its role (`role_type.ts`). */
-export type PastValue = Omit<ExactEntry, "key" | "versionstamp"> & { readonly version: number };
+export type PastValue = Omit<ExactEntry, "key" | "versionstamp"> & {
+  readonly version: number;
+  /** Of a received value: when it was written at its site. */
+  readonly originTime?: number;
+};
 
 /** A key with a selected write. */
 export interface PlannedKey {
@@ -30,11 +42,16 @@ export interface PlannedKey {
   readonly target:
     | (Pick<PastValue, "valueBase64" | "contentType"> & Pick<ValueSummary, "version" | "expiresAt">)
     | undefined;
+  /** Set if the target includes writes that merged with the selected ones, or lost to them. */
+  readonly keepsOthers: boolean;
 }
 
 type VersionRow = Omit<ValueSummary, "digest"> & Pick<KeyEvent, "role"> & {
   readonly key: string;
   readonly digest: string | null;
+  readonly time: number | null;
+  /** JSON. */
+  readonly causes: string | null;
 };
 
 type PlanRow = NonNullable<PlannedKey["target"]> & {
@@ -44,19 +61,29 @@ type PlanRow = NonNullable<PlannedKey["target"]> & {
   readonly current: number | null;
   readonly currentExpiresAt: number | null;
   readonly target: number | null;
+  readonly keepsOthers: number;
 };
 
 const schema = `PRAGMA temp_store = FILE; PRAGMA temp.cache_size = -16384; BEGIN;
   CREATE TEMP TABLE versions (key TEXT, version REAL, role TEXT, digest TEXT, expiresAt REAL,
-    owner TEXT, contentType TEXT, valueBase64 TEXT, UNIQUE (key, version));
+    owner TEXT, contentType TEXT, valueBase64 TEXT, time REAL, causes TEXT, UNIQUE (key, version));
+  CREATE TEMP TABLE lost (key TEXT, version REAL, time REAL, event TEXT);
+  CREATE INDEX temp.lostByKey ON lost (key, version, time);
+  CREATE TEMP TABLE late (key TEXT PRIMARY KEY) WITHOUT ROWID;
+  CREATE TEMP TABLE computed (key TEXT PRIMARY KEY, expiresAt REAL, contentType TEXT,
+    valueBase64 TEXT);
   CREATE TEMP TABLE commits (version INTEGER PRIMARY KEY, keyCount INTEGER);
   CREATE TEMP TABLE items (key TEXT, prefix TEXT, name TEXT, payload TEXT, role TEXT);
   CREATE INDEX temp.itemsByName ON items (name);
   CREATE TEMP TABLE plan (key TEXT PRIMARY KEY, outcome TEXT, last REAL, current REAL,
     currentExpiresAt REAL, target REAL) WITHOUT ROWID`;
 
-const selectPlan = `SELECT plan.*, version, expiresAt, contentType, valueBase64 FROM plan
-  LEFT JOIN versions ON versions.key = plan.key AND version = target`;
+const selectPlan = `SELECT plan.*, target AS version, computed.key IS NOT NULL AS keepsOthers,
+    coalesce(computed.expiresAt, versions.expiresAt) AS expiresAt,
+    coalesce(computed.contentType, versions.contentType) AS contentType,
+    coalesce(computed.valueBase64, versions.valueBase64) AS valueBase64
+  FROM plan LEFT JOIN computed ON computed.key = plan.key
+  LEFT JOIN versions ON computed.key IS NULL AND versions.key = plan.key AND version = target`;
 
 /** Selects from `plan` the copies that would be deleted. */
 const isDeletedCopy = `outcome = 'pending' AND target IS NULL AND EXISTS (SELECT 1 FROM versions
@@ -77,18 +104,55 @@ export class Ledger {
     this.#database.exec(schema);
   }
 
-  /** Adds a write once, in any order. The key of a drop is its prefix. */
-  addWrite(key: string, write: Write, value?: PastValue): void {
-    const { version, op, label } = write;
-    const role = this.selection.has(write) ? "selected" : parseLabel(label) ? "undo" : "other";
-    this.tally.add(write);
+  /** Adds a version of a key once, in any order. The key of a drop is its prefix. */
+  addWrite(
+    key: string,
+    commit: Write & { readonly origins?: readonly Omit<Origin, "node">[] },
+    value?: PastValue,
+  ): void {
+    const { version, op, origins } = commit;
+    const writes: readonly Write[] = origins?.map((one) => ({ ...one, version, op })) ?? [commit];
+    const causes = writes.map((write): Cause => {
+      this.tally.add(write);
+      this.#markIfLate(key, write);
+      const { effect, increment } = write;
+      const isAmbiguous = this.selection.isAmbiguous(write);
+      return { role: this.#roleOf(write), effect, increment, isAmbiguous };
+    });
+    const role = causes.some((one) => one.role === "selected") ? "selected" : causes[0].role;
     if (op === "drop") this.#drops.push({ prefix: key, version, role, value: undefined });
-    else this.#insert(key, { version, role }, value);
+    else {this.#insert(
+        key,
+        { version, role, ...origins && { time: timeOf(writes[0]), causes } },
+        value,
+      );}
+  }
+
+  /** Adds a write that has lost a conflict at its `version`. If it `isPartial`, the value has only the lost fields. */
+  addLost(key: string, given: Write & Pick<LostEvent, "isPartial">, past?: PastValue): void {
+    const isOwn = given.cluster === this.selection.ownSite;
+    const write = isOwn ? { ...given, cluster: undefined } : given;
+    if (this.#roleOf(write) !== "other") return;
+    const { version, increment, isPartial } = write;
+    const isCounted = this.#sql("SELECT 1 FROM versions WHERE key = ? AND time = ?")
+      .get(hexOf(key), timeOf(write)) !== undefined;
+    if (!isCounted) this.tally.addIfLate(write);
+    if (!isOwn) this.#markIfLate(key, write);
+    const value = past && {
+      version,
+      digest: digestOf(past),
+      expiresAt: past.expiresAt ?? null,
+      owner: ownerOf(key, past),
+      content: { valueBase64: past.valueBase64, contentType: past.contentType },
+    };
+    const event: LostEvent = { version, time: timeOf(write), increment, value, isPartial };
+    this.#sql("INSERT INTO lost VALUES (?, ?, ?, ?)")
+      .run(hexOf(key), version, event.time, JSON.stringify(event));
   }
 
   /** Adds the value that a key had at the start of the period. */
   addBase(key: string, value: PastValue): void {
-    this.#insert(key, { version: value.version, role: "other" }, value);
+    this.#insert(key, { version: value.version, role: "other", time: value.originTime }, value);
   }
 
   /** The prefixes of the selected drops. */
@@ -111,21 +175,28 @@ export class Ledger {
     this.#markQueuedCopies();
     const newestFirst = this.#drops.toSorted((left, right) => right.version - left.version);
     const rows = this.#rows<VersionRow>(
-      "SELECT key, version, role, digest, expiresAt, owner FROM versions ORDER BY key, version",
+      "SELECT key, version, role, digest, expiresAt, owner, time, causes FROM versions ORDER BY key, version",
     );
     for (let row = rows.next().value; row !== undefined; onKey()) {
       const hex: string = row.key;
       const key = keyOf(hex);
-      const replay = new KeyReplay();
+      const replay = new KeyReplay(rebaserOf((version) => this.#valueAt(hex, version)));
+      const lost = this.#lostNewestFirst(hex);
       const drops = newestFirst.filter(({ prefix }) => key.startsWith(prefix));
       const dropBefore = (version: number): void => {
         while ((drops.at(-1)?.version ?? Infinity) < version) replay.add(drops.pop() as KeyEvent);
+        while ((lost.at(-1)?.version ?? Infinity) < version) {
+          replay.addLost(lost.pop() as LostEvent);
+        }
       };
       for (; row !== undefined && row.key === hex; row = rows.next().value) {
         const { version, role, digest, expiresAt, owner } = row;
         const value = digest === null ? undefined : { version, digest, expiresAt, owner };
         dropBefore(version);
-        replay.add({ version, role, value });
+        const causes: Cause[] | undefined = row.causes === null
+          ? undefined
+          : JSON.parse(row.causes);
+        replay.add({ version, role, value, time: row.time ?? undefined, causes });
       }
       dropBefore(Infinity);
       const verdict = replay.verdict(now);
@@ -134,6 +205,30 @@ export class Ledger {
       const numbers = [commit, current?.version, current?.expiresAt, target?.version];
       this.#sql("INSERT INTO plan VALUES (?, ?, ?, ?, ?, ?)")
         .run(hex, outcome, ...numbers.map((number) => number ?? null));
+      if (target?.content === undefined) continue;
+      this.#sql("INSERT INTO computed VALUES (?, ?, ?, ?)")
+        .run(hex, target.expiresAt, target.content.contentType, target.content.valueBase64);
+    }
+  }
+
+  /** Tells whether the writes of other sites keep a key from being reverted. */
+  isUndecided(key: string): boolean {
+    const text = "SELECT 1 FROM plan WHERE key = ? AND outcome IN ('changed', 'received')";
+    return this.#sql(text).get(hexOf(key)) !== undefined;
+  }
+
+  /** Yields the keys with late writes, in order, each with the value that it has without the selected writes. */
+  *lateKeys(): Generator<{ readonly key: string; readonly value?: PastValue }, undefined> {
+    for (const { key: hex } of this.#rows<{ key: string }>("SELECT key FROM late ORDER BY key")) {
+      const key = keyOf(hex);
+      if (this.isUndecided(key)) continue;
+      const text = `${selectPlan} WHERE plan.key = ? AND outcome != 'unchanged'`;
+      const row = this.#sql(text).get(hex) ??
+        this.#sql("SELECT * FROM versions WHERE key = ? ORDER BY version DESC LIMIT 1").get(hex);
+      if (row === undefined) continue;
+      const { version, contentType, valueBase64, expiresAt } = row as unknown as PlanRow;
+      const value = { version, contentType, valueBase64, expiresAt: expiresAt ?? undefined };
+      yield valueBase64 === null ? { key } : { key, value: { ...value, isLeased: false } };
     }
   }
 
@@ -235,14 +330,39 @@ export class Ledger {
         AND key IN (SELECT key FROM items WHERE role = 'job')`);
   }
 
-  #insert(key: string, { version, role }: Omit<KeyEvent, "value">, value?: PastValue): void {
+  #roleOf(write: Write): KeyEvent["role"] {
+    if (this.selection.has(write)) return "selected";
+    // To a restore, an earlier undo of another site is a write like any other.
+    return parseLabel(write.label) && !this.selection.request.isRestore ? "undo" : "other";
+  }
+
+  #markIfLate(key: string, write: Write): void {
+    if (!this.selection.isLate(write)) return;
+    this.#sql("INSERT OR IGNORE INTO late VALUES (?)").run(hexOf(key));
+  }
+
+  #lostNewestFirst(hex: string): LostEvent[] {
+    if (this.selection.ownSite === undefined) return [];
+    return this.#sql("SELECT event FROM lost WHERE key = ? ORDER BY version DESC, time DESC")
+      .all(hex).map(({ event }) => JSON.parse(String(event)));
+  }
+
+  #valueAt(hex: string, version: number): NonNullable<ValueSummary["content"]> {
+    const text = "SELECT valueBase64, contentType FROM versions WHERE key = ? AND version = ?";
+    const row = this.#sql(text).get(hex, version);
+    return { valueBase64: String(row?.valueBase64 ?? ""), contentType: String(row?.contentType) };
+  }
+
+  #insert(key: string, event: Omit<KeyEvent, "value">, value?: PastValue): void {
+    const { version, role, time, causes } = event;
+    const { until, ownSite } = this.selection;
     if (value !== undefined && isItemKey(key)) {
       const end = key.lastIndexOf("/") + 1;
       const payload = digestOf({ ...value, contentType: "" });
       this.#sql("INSERT INTO items VALUES (?, ?, ?, ?, ?)")
         .run(hexOf(key), hexOf(key.slice(0, end)), key.slice(end), payload, roleInType(value));
     }
-    this.#sql("INSERT OR IGNORE INTO versions VALUES (?, ?, ?, ?, ?, ?, ?, ?)").run(
+    this.#sql("INSERT OR IGNORE INTO versions VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)").run(
       hexOf(key),
       version,
       role,
@@ -250,8 +370,10 @@ export class Ledger {
       value?.expiresAt ?? null,
       value === undefined ? null : ownerOf(key, value),
       value?.contentType ?? null,
-      // No later value can be a target.
-      value !== undefined && version <= this.selection.until ? value.valueBase64 : null,
+      // Without links, no later value can be a target.
+      value !== undefined && (version <= until || ownSite !== undefined) ? value.valueBase64 : null,
+      time ?? null,
+      causes === undefined ? null : JSON.stringify(causes),
     );
   }
 
@@ -272,6 +394,7 @@ function plannedKeyOf(row: PlanRow): PlannedKey {
     commit: row.last,
     current: current === null ? undefined : { version: current, expiresAt: row.currentExpiresAt },
     target: row.target === null ? undefined : { version, expiresAt, contentType, valueBase64 },
+    keepsOthers: row.keepsOthers === 1,
   };
 }
 
@@ -281,12 +404,6 @@ function ownerOf(key: string, value: PastValue): ValueSummary["owner"] {
   if (isCompanion(key, value.contentType)) return "job";
   if (value.isLeased) return "leased";
   return isLockEntry(value) ? "lock" : null;
-}
-
-function digestOf(
-  { contentType, valueBase64 }: Pick<PastValue, "contentType" | "valueBase64">,
-): string {
-  return createHash("sha256").update(`${contentType}\n${valueBase64}`).digest("base64");
 }
 
 function hexOf(key: string): string {

@@ -15,6 +15,7 @@ import type { Token, Tokens } from "../support/responses.ts";
 import { moment } from "../support/verb_options.ts";
 import type { ArchivedHistory, UndoContext } from "./context.ts";
 import { Ledger } from "./ledger.ts";
+import { awaitLinks, copyLostWrites } from "./linked_sites.ts";
 import { skipMovedJobs } from "./moved_jobs.ts";
 import {
   copyDroppedKeys,
@@ -39,7 +40,12 @@ const aheadMicrosMax = 2_000_000;
 
 /** @throws {CliError} `not_covered`, `invalid_usage`. @throws {ArchiveError} */
 export async function planUndo(context: UndoContext, request: UndoRequest): Promise<UndoPlan> {
-  const present = await writesPage(context, request.range);
+  let present = await writesPage(context, request.range);
+  const { site } = present;
+  if (site !== undefined) {
+    await awaitLinks(context);
+    present = await writesPage(context, request.range);
+  }
   const [version, now] = [versionOf(present.versionstamp), versionOf(present.time)];
   const tokenNames = await readTokenNames(context);
   let opening: Promise<ArchivedHistory | string> | undefined;
@@ -80,11 +86,14 @@ export async function planUndo(context: UndoContext, request: UndoRequest): Prom
     read: (ledger: Ledger) => Promise<number>,
   ): Promise<UndoPlan> => {
     using unfinished = new DisposableStack();
-    const ledger = unfinished.use(new Ledger(new Selection(request, since, until, tokenNames)));
+    const ledger = unfinished.use(
+      new Ledger(new Selection(request, since, until, tokenNames, site)),
+    );
     const through = await read(ledger);
+    if (site !== undefined) await copyLostWrites(context, ledger);
     let count = 0;
     ledger.decide(Math.max(now, through), () => context.progress("keys compared", ++count));
-    await skipMovedJobs(context, ledger);
+    if (!request.isRestore) await skipMovedJobs(context, ledger);
     unfinished.move();
     return { ledger, source, version: through, [Symbol.dispose]: () => ledger[Symbol.dispose]() };
   };
@@ -110,7 +119,7 @@ async function readRetained(context: UndoContext, ledger: Ledger): Promise<numbe
   // A write at `since` itself is read for a warning.
   const version = await copyWrites(context, ledger, Math.max(0, ledger.selection.since - 1));
   await copyDroppedKeys(context, ledger);
-  await copyTransactions(context, ledger, 0);
+  if (!ledger.selection.request.isRestore) await copyTransactions(context, ledger, 0);
   return version;
 }
 

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { unknownSite } from "../../node/lifecycle.ts";
 import { keyDetails } from "../../wire/keys.ts";
 import { versionstampText } from "../../wire/times.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -18,6 +19,7 @@ import type { WriteGroup } from "./tally.ts";
 
 const skipTexts: Readonly<Record<SkipReason, string>> = {
   changed: "has another write since",
+  received: "its change came over a link, and may include other writes; revert it at its site",
   not_unique: "its unique value is taken",
   job: "belongs to a job",
   leased: "attached to a lease",
@@ -42,11 +44,19 @@ export async function printPreview(io: CliIo, { ledger, source }: UndoPlan): Pro
   );
   const others = groups.filter(({ isSelected }) => !isSelected);
   if (others.length > 0) await io.write(`not selected: ${groupsText(others)}\n`);
+  const { lateCount, lateSites } = ledger.tally;
+  if (lateCount > 0) {
+    await io.write(
+      `kept: ${counted(lateCount, "write")} that ${sitesText(lateSites)} made before --since, ` +
+        "but that arrived after it\n",
+    );
+  }
   const rows = [["pending"] as const, skipReasons].flatMap((outcomes) =>
     ledger.keys(outcomes).take(shownCountMax).map((planned) => {
-      const { key, outcome, target } = planned;
+      const { key, outcome, target, keepsOthers } = planned;
+      const note = keepsOthers ? " (keeps writes that are not selected)" : "";
       const detail = outcome === "pending"
-        ? target === undefined ? "" : shownValue(target)
+        ? target === undefined ? "" : shownValue(target) + note
         : skipTexts[outcome as SkipReason];
       return [actionOf(planned), shownKey({ keyBase64: btoa(key) }), detail];
     }).toArray()
@@ -83,18 +93,22 @@ export async function printJsonReport(
 ): Promise<void> {
   await printInPieces(io, async (print) => {
     for (const planned of ledger.keys(["pending", ...skipReasons])) {
-      const { key, outcome, target, current } = planned;
+      const { key, outcome, target, current, keepsOthers } = planned;
       const [then, now] = [target, current].map((one) =>
         one ? versionstampText(one.version) : null
       );
-      const details = outcome === "pending" ? { then, now } : { reason: outcome };
+      const details = outcome === "pending"
+        ? { then, now, ...keepsOthers && { keepsOthers } }
+        : { reason: outcome };
       await print(jsonLine({ action: actionOf(planned), ...keyDetails(key), ...details }));
     }
   });
   const counts = ledger.counts();
   const { pending = 0, reverted = 0, unchanged = 0, expired = 0 } = counts;
   const totals = { pending, reverted, skipped: skippedCount(counts), unchanged, expired };
-  await printJson(io, { source, writes: ledger.tally.selectedCount, ...totals, ...more });
+  const { selectedCount: writes, lateCount } = ledger.tally;
+  const late = lateCount > 0 && { keptLateWrites: lateCount };
+  await printJson(io, { source, writes, ...totals, ...late, ...more });
 }
 
 /** Returns the ways in which the selection may differ from what the user means. */
@@ -111,6 +125,9 @@ export function warningsOf(ledger: Ledger): string[] {
     `an earlier run of this command began further back; to continue it, use --since ${
       versionstampText(tally.earlierSince)
     }`,
+    tally.ambiguousSites.size > 0 &&
+    `changes from ${sitesText(tally.ambiguousSites)} may include matching writes that this ` +
+      "site's history cannot tell apart; to revert those, run the undo there",
     op !== "undo" && has("undo", true) && "this reverts the writes of an earlier undo",
     has("drop", true) &&
     "a partition that is older than the --keep of its rule will be dropped again",
@@ -136,21 +153,36 @@ export function noMatchError({ tally: { groups }, selection }: Ledger): CliError
   return new CliError("no_match", `No write after ${since} matches: ${found}`);
 }
 
-/** A revoked token's name can be given to its replacement, whose writes are probably correct. */
+/** A revoked token's name can be given to its replacement, whose writes are probably correct. Another site may use it too. */
 export function checkOneToken({ tally, selection }: Ledger): void {
   const selected = tally.groups.filter(({ isSelected }) => isSelected);
+  if (selection.request.by === undefined) return;
+  const sites = new Set(selected.map(({ cluster }) => cluster ?? selection.ownSite ?? ""));
+  if (sites.size > 1) {
+    throw usageError(
+      `--by names a token at each of ${sitesText(sites)}, so add --site: ${groupsText(selected)}`,
+    );
+  }
   const ids = new Set(selected.map(({ token }) => token));
-  if (selection.request.by === undefined || ids.size <= 1) return;
+  if (ids.size <= 1) return;
   throw usageError(`--by names ${ids.size} tokens, so give an ID: ${groupsText(selected)}`);
 }
 
 function groupsText(groups: readonly WriteGroup[]): string {
-  const texts = groups.slice(0, shownCountMax).map(({ op, token, tokenName, count }) =>
+  const texts = groups.slice(0, shownCountMax).map(({ op, cluster, token, tokenName, count }) =>
     counted(count, op === "undo" ? "undo write" : op) +
     (token === "" ? " without a token" : ` by ${visible(tokenName)}`) +
-    (tokenName === token ? "" : ` (${token})`)
+    (tokenName === token ? "" : ` (${token})`) +
+    (cluster === undefined ? "" : ` from ${sitesText([cluster])}`)
   );
   return texts.join(", ") + (groups.length > texts.length ? " and others" : "");
+}
+
+/** Names sites for a message. */
+export function sitesText(sites: Iterable<string>): string {
+  return [...sites].map((site) => site === unknownSite ? "a linked site" : visible(site)).join(
+    ", ",
+  );
 }
 
 function actionOf({ outcome, target }: PlannedKey): string {

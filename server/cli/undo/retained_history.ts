@@ -4,6 +4,7 @@
  * @module
  */
 import { latin1Bytes } from "../../../storage/env/mod.ts";
+import type { Origin } from "../../node/mod.ts";
 import { parseTime, parseVersionstamp, versionstampText } from "../../wire/times.ts";
 import { exactEntries } from "../backup/exact_entries.ts";
 import { bulkTimeout } from "../support/bulk_timeout.ts";
@@ -17,7 +18,7 @@ import type { UndoRequest } from "./selection.ts";
 type Range = UndoRequest["range"];
 
 /** A standby lacks the latest writes, so a plan from its history would be incomplete. */
-const onPrimary = { headers: { ...bulkTimeout, prefer: "role=primary" } } as const;
+export const onPrimary = { headers: { ...bulkTimeout, prefer: "role=primary" } } as const;
 
 /** The cursor of a list pins its version for a minute. */
 const pinEveryMs = 20_000;
@@ -50,10 +51,11 @@ export async function copyWrites(
   let cursor: string | undefined;
   for (let count = 0, pinnedAtMs = -Infinity;;) {
     const page: PastWrites = await writesPage(context, range, { after, cursor });
-    for (const { keyBase64, versionstamp, token, label, written, base } of page.writes) {
+    for (const { keyBase64, versionstamp, token, label, origins, written, base } of page.writes) {
       const [key, version] = [atob(keyBase64), versionOf(versionstamp)];
       const op = written === undefined ? "delete" : "put";
-      ledger.addWrite(key, { version, op, token, label }, written && valueOf(written));
+      const write = { version, op, token, label, origins: origins?.map(originOf) } as const;
+      ledger.addWrite(key, write, written && valueOf(written));
       if (base !== undefined && afterVersion <= since) ledger.addBase(key, valueOf(base));
     }
     context.progress("writes read", count += page.writes.length);
@@ -93,7 +95,7 @@ export async function copyTransactions(
   ledger: Ledger,
   afterVersion: number,
 ): Promise<void> {
-  const { first, last } = ledger.tally;
+  const { first, lastCommit: last } = ledger.tally;
   try {
     for (let after = Math.max(afterVersion, first - 1); after < last;) {
       const path = withQuery("/v1/undo/transactions", { after: versionstampText(after) });
@@ -131,12 +133,23 @@ export function versionOf(text: string): number {
   throw new CliError("failed", `The server returned an invalid version: ${JSON.stringify(text)}`);
 }
 
-function valueOf(value: NonNullable<PastWrites["writes"][number]["base"]>): PastValue {
+function originOf(
+  { versionstamp, earliest, ...rest }: NonNullable<PastWrites["writes"][number]["origins"]>[number],
+): Omit<Origin, "node"> {
+  return { ...rest, time: optionalVersionOf(versionstamp), earliest: optionalVersionOf(earliest) };
+}
+
+function optionalVersionOf(text: string | undefined): number | undefined {
+  return text === undefined ? undefined : versionOf(text);
+}
+
+export function valueOf(value: NonNullable<PastWrites["writes"][number]["base"]>): PastValue {
   return {
     version: versionOf(value.versionstamp),
     valueBase64: value.valueBase64,
     contentType: value.contentType,
     expiresAt: value.expiresAt === null ? undefined : versionOf(value.expiresAt),
     isLeased: value.leased,
+    originTime: optionalVersionOf(value.originVersionstamp),
   };
 }

@@ -4,6 +4,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
+import type { Origin } from "../../node/mod.ts";
 import { parseVersionstamp, versionstampText } from "../../wire/times.ts";
 
 export const operations = ["put", "delete", "drop", "undo"] as const;
@@ -19,14 +20,16 @@ export interface UndoRequest {
   readonly until?: string;
   readonly by?: string;
   readonly op?: typeof operations[number];
+  readonly site?: string;
+  /** Selects the writes of earlier undos too, as a restore to `since` reverts them. */
+  readonly isRestore?: boolean;
 }
 
 /** A write, or the drop of a partition. */
-export interface Write {
+export interface Write extends Omit<Origin, "node"> {
+  /** That of its commit in this cluster. */
   readonly version: number;
   readonly op: "put" | "delete" | "drop";
-  readonly token: string;
-  readonly label?: string;
 }
 
 /** The label of an undo: the hash of its request, and the versions (since, through] of the writes that it selected. */
@@ -40,23 +43,46 @@ export interface UndoLabel {
 export class Selection {
   readonly #id: string;
 
-  /** @param tokenNames The names of API-issued tokens by ID. A write records only the ID. */
+  /**
+   * @param tokenNames The names of API-issued tokens by ID. A write records only the ID.
+   * @param ownSite The name of this cluster, if it has had a link.
+   */
   constructor(
     readonly request: UndoRequest,
     readonly since: number,
     readonly until: number,
     readonly tokenNames: ReadonlyMap<string, string> = new Map(),
+    readonly ownSite?: string,
   ) {
-    const { range, by, op } = request;
-    this.#id = hashOf([range.start, range.end, by, op]) + hashOf([request.since, request.until]);
+    const { range, by, op, site } = request;
+    const filters = [range.start, range.end, by, op, ...site === undefined ? [] : [site]];
+    this.#id = hashOf(filters) + hashOf([request.since, request.until]);
   }
 
   has(write: Write): boolean {
     return this.isInPeriod(write) && this.matches(write);
   }
 
-  isInPeriod({ version }: Write): boolean {
-    return this.since < version && version <= this.until;
+  isInPeriod(write: Write): boolean {
+    return this.since < timeOf(write) && timeOf(write) <= this.until;
+  }
+
+  /** Tells whether a write was made before the period, but arrived after its start. */
+  isLate(write: Write): boolean {
+    return timeOf(write) <= this.since && this.since < write.version;
+  }
+
+  /**
+   * Tells whether a received write may stand for both selected writes and others. A link sends only the latest state of
+   * a key, and older history lacks the time.
+   */
+  isAmbiguous(write: Write): boolean {
+    const { cluster, time, earliest } = write;
+    const { by, op, site } = this.request;
+    if (cluster === undefined || timeOf(write) <= this.since) return false;
+    if (earliest === undefined || time === undefined) return true;
+    if (earliest === time || earliest > this.until || (site ?? cluster) !== cluster) return false;
+    return earliest <= this.since || time > this.until || (by ?? op) !== undefined;
   }
 
   /**
@@ -64,7 +90,9 @@ export class Selection {
    * request (a relative time moves), and if all that it reverted precedes the period, or `op` asks for them.
    */
   matches(write: Write): boolean {
-    const { by, op } = this.request;
+    const { by, op, site, isRestore } = this.request;
+    if (isRestore) return true;
+    if (site !== undefined && site !== (write.cluster ?? this.ownSite)) return false;
     if (by !== undefined && write.token !== by && this.tokenNames.get(write.token) !== by) {
       return false;
     }
@@ -89,6 +117,11 @@ export class Selection {
   label(through: number): string {
     return `undo ${this.#id} of ${versionstampText(this.since)}..${versionstampText(through)}`;
   }
+}
+
+/** Returns when a write was made at its site or, if that is unknown, when it arrived. */
+export function timeOf({ time, version }: Write): number {
+  return time ?? version;
 }
 
 /** Returns undefined unless an undo wrote the label. */

@@ -90,7 +90,7 @@ export async function runUndo(io: CliIo, options: UndoOptions): Promise<void> {
 }
 
 function requestOf(options: UndoOptions): UndoRequest {
-  const { prefix, key, all, since, until, by, op } = options;
+  const { prefix, key, all, since, until, by, op, site } = options;
   if ([prefix, key, all].filter((given) => given !== undefined).length !== 1) {
     throw usageError("Specify exactly one of --prefix, --key and --all");
   }
@@ -99,7 +99,7 @@ function requestOf(options: UndoOptions): UndoRequest {
   }
   const start = prefixText(key ?? prefix, options.keyBase64);
   const end = key !== undefined ? `${start}\0` : prefixEnd(start, options);
-  return { range: { start, end }, since, until, by: by?.trim(), op };
+  return { range: { start, end }, since, until, by: by?.trim(), op, site };
 }
 
 function prefixEnd(prefix: string, { keyFormat }: KeyFormOptions): string | undefined {
@@ -130,8 +130,8 @@ function confirm(io: CliIo, keyCount: number): void {
 /** Reverts between two events. The first one also checks that the token may write the whole range. */
 async function revert(context: UndoContext, plan: UndoPlan): Promise<Reverter> {
   const { ledger } = plan;
-  const { since, request: { op, by } } = ledger.selection;
-  const filters = shorten(shellOptions({ op, by }), 200).replaceAll(/[^ -~]/g, "?");
+  const { since, request: { op, by, site } } = ledger.selection;
+  const filters = shorten(shellOptions({ op, by, site }), 200).replaceAll(/[^ -~]/g, "?");
   const started = `started: ${counted(ledger.counts().pending ?? 0, "key")}, ` +
     `--since ${timeText(since)} --until ${timeText(ledger.tally.last)}${filters}`;
   await recordEvent(context, ledger, started);
@@ -164,14 +164,14 @@ async function recordEvent(context: UndoContext, ledger: Ledger, summary: string
 /** Returns an undo of the same keys, with fixed times. */
 function commandText(
   options: UndoOptions,
-  { since, until, by, op }: Pick<UndoRequest, "by" | "op"> & {
+  { since, until, by, op, site }: Pick<UndoRequest, "by" | "op" | "site"> & {
     readonly since: number;
     readonly until: number;
   },
 ): string {
   const { url, from, target } = options;
   const period = { since: versionstampText(since), until: versionstampText(until) };
-  return `ankylo undo${keysText(options)}${shellOptions({ ...period, by, op })}` +
+  return `ankylo undo${keysText(options)}${shellOptions({ ...period, by, op, site })}` +
     shellOptions({ url, "tls-ca": options.tlsCa, from, target }) + keyFileOptions(options) +
     (options.plaintextTokens ? " --plaintext-tokens" : "");
 }

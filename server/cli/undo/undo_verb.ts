@@ -23,6 +23,10 @@ export function defineUndo(command: Command, io: CliIo): void {
     )
     .option("--until <time>", "only writes up to and including this one (default: now)")
     .option("--by <token>", "only writes by the access token with this name or ID")
+    .option(
+      "--site <name>",
+      "only writes made in the linked cluster with this name, or in this one",
+    )
     .addOption(
       new Option(
         "--op <kind>",

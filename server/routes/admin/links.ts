@@ -117,6 +117,7 @@ const linkFields = {
 const resumeFields = { token: linkFields.token };
 const waitFields = {
   upTo: textField("a versionstamp, such as the upTo of an earlier wait", parseVersionstamp),
+  twoWay: boolean,
 };
 
 const linkSchema = objectSchema("Link", {
@@ -279,8 +280,9 @@ export function linkRoutes(jobs: Jobs) {
         const { node: { links }, closing } = exchange.context;
         const name = nameOf(exchange, "/wait");
         const { value } = await exchange.readMessage({ isOptional: true });
-        const request = readFields(waitFields, value);
-        const passing = links.barrier(name, request, orderDeadline(exchange));
+        const { twoWay, ...request } = readFields(waitFields, value);
+        const bothWays = twoWay === true && { isTwoWay: true, needsRunningLink: true };
+        const passing = links.barrier(name, { ...request, ...bothWays }, orderDeadline(exchange));
         const outcome = await exchange.resources.wait(() => untilStopped(passing, closing));
         if (outcome === undefined) throw new RequestError("stopping", "The server is stopping");
         const upTo = versionstampText(outcome.upTo);

@@ -370,14 +370,14 @@ function policyObject({ prefix, kind, home, url, keepMicros }: ConflictPolicy) {
   return { ...prefixDetails(prefix), policy: kind, ...at, keep: keepText(keepMicros / 1_000) };
 }
 
-function idOf({ key, name }: ConflictName): string {
+export function idOf({ key, name }: ConflictName): string {
   // Some tools take a plus in a URL for a space.
   return `${name.replace("+", "_")}.${
     latin1Bytes(key).toBase64({ alphabet: "base64url", omitPadding: true })
   }`;
 }
 
-function parseId(id: string): ConflictName | undefined {
+export function parseId(id: string): ConflictName | undefined {
   const [, name, encoded] = /^([0-9a-z]{1,11}[-_][0-9a-z]{1,11})\.([\w-]+)$/.exec(id) ?? [];
   if (name === undefined || encoded.length % 4 === 1) return undefined;
   const bytes = Uint8Array.fromBase64(encoded, { alphabet: "base64url" });

@@ -9,7 +9,13 @@ import { cutRange, readsOf } from "../../access/cut.ts";
 import { answerInSlices, jsonAnswer } from "../../middleware/large_messages.ts";
 import { readProblems, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import type { StoredEntry, StoredValue } from "../../node/mod.ts";
+import {
+  type Conflict,
+  linksOf,
+  type Origin,
+  type StoredEntry,
+  type StoredValue,
+} from "../../node/mod.ts";
 import {
   integerText,
   moment,
@@ -32,9 +38,11 @@ import {
   versionstamp,
 } from "../../wire/schemas.ts";
 import { parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
+import { idOf, parseId } from "./conflicts.ts";
 import { uniqueConflictsRoute } from "./unique_conflicts.ts";
 
 const writeCountMax = 2_000;
+const lostCountMax = 1_000;
 const pageSizeBytesMax = 4 * 1_048_576;
 const examinedChangeCountMax = 10_000;
 
@@ -47,6 +55,17 @@ const valueSchema = objectSchema("PastValue", {
   ),
   expiresAt,
   leased: "boolean",
+  "originVersionstamp?": described(versionstamp, "Of a replicated value, in its origin cluster"),
+});
+
+const originSchema = objectSchema("PastOrigin", {
+  "cluster?": described("string", "Absent for a local write; ? if it was not recorded"),
+  token: "string",
+  "label?": "string",
+  "effect?": { type: "string", enum: ["replace", "add", "edit", "merge"] },
+  "versionstamp?": described(versionstamp, "In the origin cluster; absent in older history"),
+  "earliest?": described(versionstamp, "The first write that this one stands for, if known"),
+  "increment?": "string",
 });
 
 export const pastWritesSchema = objectSchema("PastWrites", {
@@ -55,14 +74,31 @@ export const pastWritesSchema = objectSchema("PastWrites", {
     versionstamp,
     token: described("string", "ID of the access token; empty without one"),
     "label?": "string",
+    "origins?": listSchema(originSchema),
     "written?": valueSchema,
     "base?": valueSchema,
   })),
   drops: listSchema(objectSchema("PastDrop", { prefixBase64: "string", versionstamp })),
+  "site?": described("string", "Name of this cluster, if it has had a link"),
   cursor: described("string|null", "Cursor of the next page; null on the last page"),
   after: described(versionstamp, "The parameter after, as a version"),
   time: described(time, "The cluster's current time"),
   versionstamp,
+});
+
+export const lostWritesSchema = objectSchema("LostWrites", {
+  writes: listSchema(objectSchema("LostWrite", {
+    keyBase64: "string",
+    lostAt: described(versionstamp, "When the write lost in this cluster"),
+    op: { type: "string", enum: ["set", "delete", "add"] },
+    cluster: "string",
+    token: "string",
+    "label?": "string",
+    versionstamp: described(versionstamp, "In the origin cluster"),
+    "value?": valueSchema,
+    partial: described("boolean", "Whether value has only the fields that have lost"),
+  })),
+  cursor: described("string|null", "Cursor of the next page; null on the last page"),
 });
 
 export const pastTransactionsSchema = objectSchema("PastTransactions", {
@@ -115,22 +151,25 @@ export const undoRoutes = tagged("Backup", [
         sizeOf: (page) => sumBy(page.writes, sizeOf),
       });
       exchange.usage.scanned(writes.length);
+      const catalog = await database.catalog({ deadlineMs });
       const rest = {
         drops: drops.map(({ prefix, version }) => ({
           prefixBase64: btoa(prefix),
           versionstamp: versionstampText(version),
         })),
+        site: linksOf(catalog)?.name || undefined,
         cursor: next === undefined ? null : cursorText({ at, from: next }),
         after: versionstampText(after),
         time: timeText(now),
         versionstamp: versionstampText(at),
       };
-      const texts = writes.values().map(({ key, version, token, label, value, base }) =>
+      const texts = writes.values().map(({ key, version, token, label, origins, value, base }) =>
         JSON.stringify({
           keyBase64: btoa(key),
           versionstamp: versionstampText(version),
           token,
           label,
+          origins: origins?.map(originObject),
           written: value && valueObject({ ...value, key }),
           base: base && valueObject({ ...base, key }),
         })
@@ -167,6 +206,40 @@ export const undoRoutes = tagged("Backup", [
         transactions: page.commits.filter(([, keyCount]) => keyCount > 1)
           .map(([version, keyCount]) => ({ versionstamp: versionstampText(version), keyCount })),
         cursor: page.through < at ? versionstampText(page.through) : null,
+      });
+    },
+  }),
+  route({
+    method: "GET",
+    path: "/v1/undo/lost",
+    operation: "listLostWrites",
+    traits: traits.dataRead,
+    workload: "scan",
+    access: "token",
+    summary: "List the writes of a range that have lost a replication conflict, and since when",
+    query: { ...rangeQuery, cursor: textField("the cursor of the previous page", parseId) },
+    forms: ["json"],
+    answer: lostWritesSchema,
+    problems: [...readProblems, "key_too_large", "upgrading"],
+    async handle(exchange, query) {
+      const { resources, deadlineMs, caller } = exchange;
+      const range = readRange(query);
+      caller.rights.checkRange("read", range);
+      const request = { range, after: query.cursor, limit: lostCountMax, withDetails: true };
+      const { conflicts, hasMore } = await resources.memory.read({
+        sizeBytesMax: Math.min(pageSizeBytesMax, resources.pageSizeBytesMax),
+        read: (sizeBytesMax: number) =>
+          readsOf(exchange).read("conflicts", { ...request, sizeBytesMax }, { deadlineMs }),
+        isCut: (page) => page.hasMore && page.conflicts.length < lostCountMax,
+        sizeOf: (page) => sumBy(page.conflicts, lostSizeOf),
+      });
+      exchange.usage.scanned(conflicts.length);
+      const cursor = hasMore ? idOf(conflicts[conflicts.length - 1]) : null;
+      const texts = conflicts.values().map((one) => JSON.stringify(lostObject(one)));
+      return answerInSlices(exchange, {
+        items: conflicts,
+        sizeOf: lostSizeOf,
+        build: () => jsonAnswer(exchange, { writes: [], cursor }, { list: "writes", texts }),
       });
     },
   }),
@@ -227,12 +300,45 @@ function sizeOf(
   return key.length + (value?.bytes.length ?? 0) + (base?.bytes.length ?? 0);
 }
 
-function valueObject(value: StoredEntry): TypeOf<typeof valueSchema> {
+function lostSizeOf({ key, shown, lost }: Conflict): number {
+  return sizeOf({ key, value: lost.value, base: shown.value });
+}
+
+function lostObject(conflict: Conflict): TypeOf<typeof lostWritesSchema>["writes"][number] {
+  const { key, lost, lostAt = 0, fields } = conflict;
+  const value = fields ?? lost.value;
+  return {
+    keyBase64: btoa(key),
+    lostAt: versionstampText(lostAt),
+    op: lost.op,
+    cluster: lost.cluster,
+    token: lost.token,
+    label: lost.label,
+    versionstamp: versionstampText(lost.version ?? lost.rank),
+    value: value && valueObject({ ...value, key }),
+    partial: fields !== undefined,
+  };
+}
+
+function originObject(origin: Origin): TypeOf<typeof originSchema> {
+  const { cluster, token, label, effect, time, earliest, increment } = origin;
+  const times = { versionstamp: stampOf(time), earliest: stampOf(earliest) };
+  return { cluster, token, label, effect, ...times, increment };
+}
+
+function stampOf(version: number | undefined): string | undefined {
+  return version === undefined ? undefined : versionstampText(version);
+}
+
+function valueObject(
+  value: StoredEntry & { readonly originTime?: number },
+): TypeOf<typeof valueSchema> {
   return {
     versionstamp: versionstampText(value.version),
     valueBase64: value.bytes.toBase64(),
     contentType: withRoleType(value).contentType,
     expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
     leased: value.lease !== undefined,
+    originVersionstamp: stampOf(value.originTime),
   };
 }

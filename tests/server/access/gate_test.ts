@@ -86,6 +86,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["GET /v1/kv", "DELETE /v1/kv", "GET /v1/watch", "POST /v1/txn", "POST /v1/batch"],
     ...["GET /v1/history/{key}", "POST /v1/history/{key}"],
     ...["GET /v1/undo/writes", "GET /v1/undo/transactions", "POST /v1/undo/events"],
+    "GET /v1/undo/lost",
     "POST /v1/undo/conflicts",
     ...["GET /v1/conflicts", "POST /v1/conflicts/{id}"],
     ...["POST", "PUT", "DELETE"].map((method) => `${method} /v1/queue/{queue}`),

@@ -146,8 +146,8 @@ Deno.test("restore --prefix lists and leaves what has changed since the differen
   const archive = new HandArchive({ disk: new DenoDisk(), directory: folder });
   await archive.full([write("city/a", start, "1"), write("city/b", start, "2")], start);
   const stamp = "0006468f5b4c00000000";
-  const answer = ({ method, body }: { readonly method: string; readonly body: string }) => {
-    if (method === "GET") return new Response("");
+  const answer = ({ method, path, body }: Record<"method" | "path" | "body", string>) => {
+    if (method === "GET") return new Response(path.startsWith("/v1/undo/") ? "{}" : "");
     return JSON.parse(body).checks.length === 2
       ? Response.json({ ok: false, code: "check_failed", failedChecks: [0] }, { status: 409 })
       : Response.json({ ok: true, versionstamp: stamp, reads: [] });
@@ -166,7 +166,7 @@ Deno.test("restore --prefix lists and leaves what has changed since the differen
       deepEqual(mutations.map(({ valueBase64 }: { valueBase64: string }) => atob(valueBase64)), [
         "2",
       ]);
-      equal(sent.length, 3);
+      equal(sent.length, 4);
     });
   } finally {
     await Deno.remove(folder, { recursive: true });
