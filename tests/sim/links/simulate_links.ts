@@ -7,6 +7,7 @@
  *    between the clusters with its session (`traveller.ts`).
  * 4. Within 10 s of the healing all agree with each other and with the oracle (`judge.ts`), and stay so.
  *    Every write of `mixed_writes.ts` is accounted for, also beside a site of the previous release.
+ *    No undo has lost a write that it did not select (`undoer.ts`).
  * 5. Some conflicts are decided in one cluster, and end in all.
  *
  * Some seeds also run a queue in all clusters, and end with the loss of one (`linked_queue.ts`).
@@ -30,6 +31,7 @@ import { drawPlan, isLossless, type Plan, sourcesOf, wide } from "./plan.ts";
 import { Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { Traveller } from "./traveller.ts";
+import { Undoer } from "./undoer.ts";
 import { eventually, pause, type World } from "./world.ts";
 import { type Step, Way } from "./way.ts";
 import { judgeLeaks } from "../checkers/leak_judge.ts";
@@ -86,6 +88,8 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     if (traveller) running.push(traveller.run(() => isOver));
     const mixed = new MixedWrites(stage);
     if (isLossless(plan)) running.push(...[1, 2].map(() => mixed.run(() => isOver)));
+    const undoer = new Undoer(stage);
+    if (isLossless(plan)) running.push(...[1, 2, 3].map(() => undoer.run(() => isOver)));
     const stopQueue = queue?.start();
     await strike(stage);
     isOver = true;
@@ -101,6 +105,7 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     await Promise.all(sites.map((site) => clients.look(site)));
     equal(whyNotGone(history), undefined);
     await eventually(stage, 0, () => mixed.whyNotAccounted());
+    await eventually(stage, 0, () => undoer.whyNotKept());
     await decide(stage);
     await Promise.all(sites.map((site) => judgeTrees(stage, site)));
     await queue?.loseCluster();
