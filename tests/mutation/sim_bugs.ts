@@ -12,8 +12,8 @@ const trees = "server/links/tree_reads.ts";
 const changes: Record<string, Change> = {
   "a write is sent back to where it came from": {
     file: trees,
-    find: "return isOld ? undefined : pack(key, record);",
-    replace: "return pack(key, record);",
+    find: "return isOld ? undefined : pack(key, record, change);",
+    replace: "return pack(key, record, change);",
   },
   "a decision is not passed on": {
     file: trees,
@@ -38,7 +38,7 @@ const changes: Record<string, Change> = {
   },
   "a write travels without the name of its cluster": {
     file: giver,
-    find: "withCluster(withoutCounters(write.envelope), name, out)",
+    find: "withWriter(withoutCounters(envelope), writer, out)",
     replace: "write.envelope",
   },
   "a taker knows only what the last page has told": {
