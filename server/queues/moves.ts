@@ -14,6 +14,7 @@ import {
   type NewValue,
   type RequestIdentity,
   ShardError,
+  valueSizeBytesBounds,
 } from "../node/mod.ts";
 import { hasJobIds, markerKey, markerValue, recordKey, recordValue } from "./formats/job_keys.ts";
 import {
@@ -186,7 +187,7 @@ export function renaming(
 ): Mutation[] {
   const { prefix, due, tryCount, terms } = target;
   const id = itemName({ due, serial: job.serial, tryCount });
-  const { value, jobId } = fitted(store, job.value, { terms, isWrapped });
+  const { value, jobId } = fitted(store, job, { terms, isWrapped });
   const item: Mutation = { op: "set", key: prefix + id, value };
   if (jobId === undefined) return [...removalOf(job), item];
   const key = recordKey(prefix, jobId, job.serial);
@@ -207,19 +208,21 @@ export function renaming(
   return mutations;
 }
 
-/** Returns an item with as much of its terms as the size limit allows. One that is too large would block its queue. */
+/** Returns an item with as much of its terms as the size limit allows. One from before a lower limit keeps them all. */
 function fitted(
   { valueSizeBytesMax }: QueueStore,
-  payload: NewValue,
+  { value: payload, entry }: Job,
   { terms: all, isWrapped }: { readonly terms: ItemTerms; readonly isWrapped: boolean },
 ): { readonly value: NewValue; readonly jobId?: string } {
   const { jobId } = all;
   const bare = jobId === undefined || isWrapped ? undefined : withParameter(payload, all);
   if (bare !== undefined) return { value: bare, jobId };
+  const isOversized = entry.bytes.length > valueSizeBytesMax;
+  const sizeBytesMax = isOversized ? valueSizeBytesBounds[1] : valueSizeBytesMax;
   const short = { ...all, reason: undefined, refusalCount: undefined };
   for (const terms of [jobId === undefined ? all : short, { ...short, jobId: undefined }]) {
     const value = isWrapped ? withTerms(payload, terms) : storedItem(payload, terms);
-    if (value.bytes.length <= valueSizeBytesMax) return { value, jobId: terms.jobId };
+    if (value.bytes.length <= sizeBytesMax) return { value, jobId: terms.jobId };
   }
   return { value: payload };
 }

@@ -7,7 +7,7 @@
  * @module
  */
 import { type Clock, type Deadline, ignore, invariant } from "../../../storage/env/mod.ts";
-import { leaseKeyOf } from "../../../storage/mod.ts";
+import { leaseKeyOf, valueSizeBytesCeiling } from "../../../storage/mod.ts";
 import type {
   BatchOperation,
   BatchOperationResult,
@@ -199,12 +199,12 @@ export class CommandWriter {
 
   /** Validates a write and passes it to the leader. It may throw synchronously. */
   #submit(write: Write, turn?: Turn<Offer>): Promise<CommandResult> {
-    const { leader, replica, valueSizeBytesMax } = this.#config;
+    const { leader, replica } = this.#config;
     const { command, options } = write;
     if (options.request !== undefined && this.#records.isForeign(options.request)) {
       return this.#submitForeign(write, options.request, turn);
     }
-    const invalid = refusalOf(command, valueSizeBytesMax);
+    const invalid = refusalOf(command, this.#valueLimitOf(command));
     if (invalid !== undefined) return Promise.resolve(invalid);
     const offer = this.#offerOf(write, turn);
     const { past } = offer.touched;
@@ -273,9 +273,16 @@ export class CommandWriter {
     return { isVerbatim, isCounted: this.#config.hasEtcdPort?.() === true };
   }
 
+  /** A move rewrites a job that may have been accepted under a larger limit. A refusal would block its queue. */
+  #valueLimitOf(command: Command): number {
+    const isMove = command.kind === "transaction" && command.isMove === true;
+    return isMove ? valueSizeBytesCeiling : this.#config.valueSizeBytesMax;
+  }
+
   /** Packages a write for the leader. `past` is the old version that it reads, as a revert does. */
   #offerOf({ command, options }: Write, turn: Turn<Offer> | undefined): Offer {
-    const { valueSizeBytesMax, gate } = this.#config;
+    const { gate } = this.#config;
+    const valueSizeBytesMax = this.#valueLimitOf(command);
     const { roles, deadlineMs } = options;
     const touched = footprint(command);
     const { past } = touched;
