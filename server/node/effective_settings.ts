@@ -12,7 +12,7 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import { replayOf } from "../../sharding/cluster/state/cluster_role.ts";
-import type { ClusterSettings } from "../../sharding/cluster/state/member.ts";
+import type { ClusterSettings, MemberRole } from "../../sharding/cluster/state/member.ts";
 import {
   type OwnSettings,
   type OwnValue,
@@ -26,7 +26,7 @@ import type { NodeOptions } from "./options.ts";
 /** The name of a setting that the cluster can store. */
 export type StoredSettingName = keyof StoredSettings;
 
-/** The own value of a member that holds data. */
+/** The own value of a member. */
 export interface MemberValue {
   readonly name: string;
   readonly nodeId: NodeId;
@@ -68,7 +68,7 @@ export type LiveOptions =
     readonly isHistoryLimitKnown: boolean;
   };
 
-/** After this long without a confirmation, a limit no longer justifies discarding a backlog. */
+/** After this long without a confirmation, a limit no longer justifies discarding a backlog or etcd's history. */
 const unconfirmedMsMax = 30_000;
 
 /** The effective settings of one data thread. `SettingsFollower` keeps them current. */
@@ -103,6 +103,11 @@ export class EffectiveSettings {
   /** True if any setting takes the members' safest value. */
   get needsConfirmation(): boolean {
     return this.#config.safestNames.length > 0;
+  }
+
+  /** False if this node may have been missing a change for some time. */
+  get isConfirmed(): boolean {
+    return this.unconfirmedMs() < unconfirmedMsMax;
   }
 
   /** The settings in the meta state, as far as this node has applied it. */
@@ -166,11 +171,14 @@ export class EffectiveSettings {
     return { value: values.length > 0 ? Math.max(...values) : own, source: "members", isKnown };
   }
 
-  /** Returns the own values of the members that hold data. For this node, the current one replaces its last report. */
-  memberValues(setting: string): readonly MemberValue[] {
+  /** Returns the own values of the members with some roles. For this node, the current one replaces its last report. */
+  memberValues(
+    setting: string,
+    roles: readonly MemberRole[] = ["data", "learner"],
+  ): readonly MemberValue[] {
     const { nodeName, own } = this.#config;
     return reportingMembers(this.#state)
-      .filter(({ role }) => role === "data" || role === "learner")
+      .filter(({ role }) => roles.includes(role))
       .map(({ name, nodeId }) => {
         const report = name === nodeName
           ? own
@@ -193,7 +201,7 @@ export class EffectiveSettings {
 
   /** Returns the limit beyond which a backlog may be discarded: `Infinity` while the effective one is unknown. */
   backlogLimit(name: "archiveBacklog" | "linkLogMax" | "linkRetention", own: number): number {
-    const isKnown = this.effective(name).isKnown && this.unconfirmedMs() < unconfirmedMsMax;
+    const isKnown = this.effective(name).isKnown && this.isConfirmed;
     return isKnown ? this.override(name) ?? own : Infinity;
   }
 

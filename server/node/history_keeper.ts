@@ -122,7 +122,8 @@ export class HistoryKeeper extends PeriodicTask {
       return this.release(expired, "drops");
     }
     const freeBytes = (disk.freeSpaceBytes(dataDirectory) ?? Infinity) / options.dataThreadCount;
-    const budgetBytes = Math.min(budgetOf(settings.options), freeSpaceFraction * freeBytes);
+    const limitBytes = settings.isConfirmed ? budgetOf(settings.options) : Infinity;
+    const budgetBytes = Math.min(limitBytes, freeSpaceFraction * freeBytes);
     const slices = new Slices(clock);
     let [low, high] = [history.version, expired];
     if (await this.#bytesBetween([low, expired], slices) <= budgetBytes) return;

@@ -7,15 +7,16 @@
 import type { KeptHistory } from "../../sharding/shard/replica/horizon_drawing.ts";
 import type { EffectiveSettings, LiveOptions } from "./effective_settings.ts";
 
-/** Returns the version that the watermarks do not pass. It starts over whenever there is a new reason to keep history. */
+/** Returns the version that the watermarks do not pass. It starts over whenever the budget grows. */
 export function keptHistory(settings: EffectiveSettings): KeptHistory {
   const history: KeptHistory = { version: Infinity };
+  let previousBytes = 0;
   settings.observe(() => {
-    const isLimitUnknown = !settings.options.isHistoryLimitKnown;
-    const isNew = history.version === Infinity || (isLimitUnknown && !history.isLimitUnknown);
-    if (budgetOf(settings.options) === 0) history.version = Infinity;
-    else if (isNew) history.version = 0;
-    history.isLimitUnknown = isLimitUnknown;
+    const budgetBytes = budgetOf(settings.options);
+    if (budgetBytes === 0) history.version = Infinity;
+    else if (budgetBytes > previousBytes) history.version = 0;
+    previousBytes = budgetBytes;
+    history.isLimitUnknown = !settings.options.isHistoryLimitKnown;
   });
   return history;
 }

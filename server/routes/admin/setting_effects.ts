@@ -10,7 +10,7 @@ import { settingDefault } from "../../config/settings.ts";
 import { type StoredFieldName, storedFields } from "../../config/stored_fields.ts";
 import { formatSize } from "../../config/values.ts";
 import type { AppContext, SettingsView } from "../../http/context.ts";
-import type { ClusterSettings } from "../../node/mod.ts";
+import { type ClusterSettings, memberRoles } from "../../node/mod.ts";
 import { durationText } from "../../wire/durations.ts";
 import { described, objectSchema } from "../../wire/schemas.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
@@ -121,11 +121,13 @@ function valuesOf(
   };
 }
 
-/** The members report their limits at startup. That of this node is current. */
+/** Members without data serve requests too. Each reports its limit at startup. That of this node is current. */
 function memoryLimits(
   { settings, context: { config } }: Proposal,
 ): { readonly name: string; readonly limitBytes: number | undefined }[] {
-  const others = settings.memberValues("memoryLimit").filter(({ name }) => name !== config.nodeName)
+  const others = settings.memberValues("memoryLimit", memberRoles).filter(({ name }) =>
+    name !== config.nodeName
+  )
     .map(({ name, value }) => ({ name, limitBytes: value as number | undefined }));
   return [{ name: config.nodeName, limitBytes: config.memoryLimitBytes }, ...others];
 }

@@ -87,7 +87,9 @@ Deno.test("an invalid change is refused, and changes nothing", async () => {
 
 Deno.test("a limit on values must fit the memory of every member", async () => {
   const memoryLimits = [{ name: "small", nodeId: 2, isReported: true, value: 256 * 1_048_576 }];
-  const memberValues = (name: string) => name === "memoryLimit" ? memoryLimits : [];
+  // The small member holds no data.
+  const memberValues = (name: string, roles?: readonly string[]) =>
+    name === "memoryLimit" && roles?.includes("router") ? memoryLimits : [];
   const h = harness({}, idleNode({ settings: { ...idleNode().settings, memberValues } }));
   for (const dryRun of [true, false]) {
     const response = await h.post(path, { valueSizeMax: "8MiB", dryRun });

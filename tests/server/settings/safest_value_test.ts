@@ -13,6 +13,8 @@ import {
   type SiteOptions,
   Sites,
 } from "../../sim/switchover/sites.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
+import { commit } from "../backup/switchover/continuity_fixture.ts";
 import { hourMs, keepsHistory, lead, nodeOf, store } from "./simulated_sites.ts";
 
 type Change = Omit<Extract<AdminCommand, { kind: "set" }>, "kind">;
@@ -177,6 +179,54 @@ test("a leader that may have missed a change discards nothing from after it", {
   equal(nodeOf(site, "n0").settings.backlogLimit("archiveBacklog", 1), Infinity);
   calls.atLeaderOnce = atLeaderOnce;
   ok(!await keepsHistory(sites, site));
+});
+
+test("etcd's history is not cut by a budget that may be outdated", {
+  flags: { n0: short, n1: short, n2: short },
+}, async (site, sites) => {
+  await store(site, { etcdHistoryMax: 1 });
+  await lead(site, "n0");
+  const { database, parts: { calls, shards } } = nodeOf(site, "n0");
+  const keptFrom = (): number =>
+    database.holders().find(({ kind }) => kind === "retention")?.version ?? NaN;
+  const first = await commit(site, putText("large", ""));
+  const overwrite = async (): Promise<void> => {
+    for (let count = 0; count < 8; count++) {
+      await commit(site, putText("large", `${count}`.repeat(2_000)));
+      await shards[0].engine.flush();
+      await sites.clock.sleep(2_000);
+    }
+  };
+  await overwrite();
+  ok(keptFrom() > first);
+
+  // It stays cut off from the meta leader, and so could miss a change.
+  const { atLeaderOnce } = calls;
+  calls.atLeaderOnce = (call, options) =>
+    call.kind.name === "access-index"
+      ? Promise.reject(new ShardError("no_leader", "Cut off"))
+      : atLeaderOnce.bind(calls)(call, options);
+  await sites.clock.sleep(35_000);
+  const released = keptFrom();
+  await overwrite();
+  equal(keptFrom(), released);
+  calls.atLeaderOnce = atLeaderOnce;
+  await sites.until(() => keptFrom() > released);
+});
+
+test("a larger budget revokes what a follower has released under the old one", {
+  flags: { n0: short, n1: short, n2: short },
+}, async (site, sites) => {
+  await store(site, { etcdHistoryMax: 1e6 });
+  await lead(site, "n0");
+  const version = await commit(site, putText("history", "old"));
+  await commit(site, putText("history", "new"));
+  await sites.clock.sleep(5_000);
+  nodeOf(site, "n1").releaseHistory();
+  await store(site, { etcdHistoryMax: 1e9 });
+  await lead(site, "n1");
+  await keepsHistory(sites, site);
+  ok(nodeOf(site, "n1").database.retention().oldestVersion <= version);
 });
 
 test("backups expire by the longest --backup-keep of the members", {
