@@ -347,7 +347,8 @@ export class Authenticator {
     if (caller === undefined) {
       this.#noteRejection(this.#expired.get(digest));
       const found = this.#retired.has(digestOf(token))
-        ? "the root token was retired when it was removed from the members' token files"
+        ? "the root token was retired when it was removed from the members' token files; " +
+          "use a current one, or undo that with --reinstate-token, as the node's log advises"
         : "the access token is unknown, has expired or was revoked";
       throw new RequestError("unauthorized", `Authentication failed: ${found}`);
     }

@@ -450,7 +450,8 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     case "report": {
       const reported = withReport(state, command, atMicros);
       if (reported === undefined) refused("changing", "The report is outdated");
-      return done(withListedTokens(reported, command.nodeId));
+      const previous = state.memberSettings?.[command.nodeId];
+      return done(withListedTokens(reported, command.nodeId, previous));
     }
     case "retired_tokens":
       return done({

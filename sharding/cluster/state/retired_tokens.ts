@@ -8,7 +8,9 @@
  * Invariants:
  *
  *  1. A report without a valid token removes none, so a lost or stale file never retires the last token.
- *  2. Only a reinstatement that names the ID of a retirement undoes it.
+ *  2. A report with retired tokens removes a token only if the member's previous report had all of these. Otherwise
+ *     an outdated file has returned, and lacks the token by mistake.
+ *  3. Only a reinstatement that names the ID of a retirement undoes it.
  *
  * @module
  */
@@ -76,12 +78,27 @@ export function listedTokens(
   });
 }
 
-/** Records the tokens that a member has just reported, and those that it reinstates. */
-export function withListedTokens<State extends RootTokenState>(before: State, id: NodeId): State {
+/**
+ * Records the tokens that a member has just reported, and those that it reinstates.
+ *
+ * @param previous The report that was replaced.
+ */
+export function withListedTokens<State extends RootTokenState>(
+  before: State,
+  id: NodeId,
+  previous?: OwnSettings,
+): State {
   const settings = before.memberSettings?.[id] ?? {};
   const state = withReinstatements(before, settings);
-  const valid = listedTokens(state, settings).filter((one) => one.retirementId === undefined);
+  const { valid = [], retired = [] } = Object.groupBy(
+    listedTokens(state, settings),
+    ({ retirementId }) => retirementId === undefined ? "valid" : "retired",
+  );
   if (valid.length === 0) return state;
+  const earlier = new Set(listedTokens(state, previous).map(({ fingerprint }) => fingerprint));
+  const mayRemove = (token: TrackedToken): boolean =>
+    retired.length === 0 ||
+    [token, ...retired].every(({ fingerprint }) => earlier.has(fingerprint));
   const tracked = new Map(state.trackedTokens?.map((token) => [token.fingerprint, token]));
   const listed = new Set(valid.map(({ fingerprint }) => fingerprint));
   const blank = { listedBy: [], removedBy: [], isEstablished: false };
@@ -89,6 +106,7 @@ export function withListedTokens<State extends RootTokenState>(before: State, id
     tracked.getOrInsert(fingerprint, { name, fingerprint, ...blank });
   }
   const trackedTokens = [...tracked.values()].map((token): TrackedToken => {
+    if (!listed.has(token.fingerprint) && !mayRemove(token)) return token;
     const listedBy = token.listedBy.filter((other) => other !== id);
     const removedBy = token.removedBy.filter((other) => other !== id);
     if (listed.has(token.fingerprint)) listedBy.push(id);

@@ -164,3 +164,28 @@ Deno.test("standbys and restores to an earlier time reject a retired root token"
     200,
   ]);
 });
+
+Deno.test("an outdated token file that returns does not retire the current tokens", async () => {
+  await using members = new LocalMembers();
+  const other = "of-another-program";
+  const report = async (secrets: readonly string[]): Promise<void> => {
+    const before = members.storedState("n1");
+    await members.setTokens("n1", secrets);
+    const revisionIn = (text: string): number => JSON.parse(text).state.reportedAtMicros[1];
+    await until(() => revisionIn(members.storedState("n1")) > revisionIn(before));
+  };
+  await members.setTokens("n1", [old, other]);
+  await members.start("n1");
+  await members.reported(["n1"]);
+  await report([current, other]);
+  await retirement(members, "n1");
+  for (const secrets of [[old, other], [old, other, "emergency"], [old, current, other]]) {
+    await report(secrets);
+  }
+  deepEqual([await members.write("n1", old), await members.write("n1", current)], [401, 200]);
+
+  // A retired token that stays in the file does not prevent other retirements.
+  await report([old, current]);
+  await report([current, other]);
+  match((await members.send("n1", "PUT kv/a", other)).text, /retired.*--reinstate-token/);
+});
