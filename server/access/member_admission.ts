@@ -57,7 +57,10 @@ export function whyRestartRefused(
   return whyWeaker(node, reports.filter((one) => one !== before), lowered);
 }
 
-/** A token that no member has may have been removed before the cluster recorded retirements. */
+/**
+ * A token that no member has may have been removed without a retirement. In a cluster without tokens, it would also make
+ * all other members respond with 503.
+ */
 function whyTokensRefused(
   node: NodeSettings,
   { members, state }: Pick<JoinFacts, "members" | "state">,
@@ -68,12 +71,14 @@ function whyTokensRefused(
   );
   const tokens = listedTokens(state, node.settings);
   const valid = tokens.filter(({ retirementId }) => retirementId === undefined);
-  const advice = "give it the members' current --access-token-file";
+  const advice = known.size === 0
+    ? "start it without root tokens, or first give them to the members"
+    : "give it the members' current --access-token-file";
   if (tokens.length > 0 && valid.length === 0) {
     return `${node.name} has only root tokens that were retired: ${advice}`;
   }
   const unknown = valid.find(({ fingerprint }) => !known.has(fingerprint));
-  if (unknown === undefined || known.size === 0) return undefined;
+  if (unknown === undefined || members.length === 0) return undefined;
   const token = unknown.name === "" ? "an unnamed root token" : `a root token ${unknown.name}`;
   return `${node.name} has ${token} whose secret no member has: ${advice}`;
 }

@@ -801,6 +801,8 @@ const etcdFields = [
     name: "etcdDefaultToken",
     scope: "equal",
     protection: "unset",
+    // Only an explicit value weakens it.
+    isGuardedAtRestart: true,
     appliesTo: "etcd",
     kind: "text",
     shape: "NAME",

@@ -36,7 +36,8 @@ const rotationMicrosMax = 3_600_000_000;
 export function settingsProblems(facts: SettingsFacts): readonly SettingsProblem[] {
   const { state, nowMicros, isOperator } = facts;
   const nodes = currentSettings(facts);
-  const changedAtMicros = Math.max(...Object.values(state.reportedAtMicros ?? {}));
+  // Below version 20, the cluster does not record when a node's settings have changed.
+  const changedAtMicros = Math.max(...Object.values(state.reportedAtMicros ?? [nowMicros]));
   const mayRotate = nowMicros - changedAtMicros < rotationMicrosMax;
   const differences = findDifferences(nodes).filter(({ isRotation }) => !isRotation || !mayRotate)
     .map(({ field, nodes, text, isRotation }): SettingsProblem => {

@@ -156,3 +156,43 @@ Deno.test("a pinned cluster compares running members, and refuses a weaker new o
   await rejects(members.start("n3", { ...pinned, join: members.address("n1") }), /no member has/);
   ok(!members.storedState("n1").includes("memberSettings"));
 });
+
+Deno.test("a new node cannot bring a root token to members that have none", async () => {
+  await using members = new LocalMembers();
+  for (const name of ["n1", "n2"]) await members.setTokens(name, [token]);
+  const noTokens = { accessTokenFile: undefined };
+  const join = { join: members.address("n1"), role: "router" };
+  // Its token would make the members of an open cluster respond with 503.
+  await members.start("n1", noTokens);
+  await rejects(members.start("n2", join), /no member has: start it without root tokens/);
+  equal(await members.write("n1"), 200);
+
+  // It would revive a root token that was removed in favor of API-issued tokens.
+  await members.start("n1");
+  await members.command("n1", ["token", "create", "operator", "--all", "admin"], token);
+  await members.start("n1", noTokens);
+  await rejects(members.start("n2", join), /no member has/);
+  await members.start("n2", { ...join, ...noTokens });
+});
+
+Deno.test("members get --etcd-default-token one by one", async () => {
+  await using members = new LocalMembers();
+  const etcd = { etcdListen: "127.0.0.1:0" };
+  await startTwo(members, etcd);
+  await members.reported(["n1", "n2"]);
+  await members.start("n1", { ...etcd, etcdDefaultToken: "admin" });
+  match((await members.problems("n1", token)).join(), /^--etcd-default-token differs/);
+});
+
+Deno.test("a pinned cluster allows for a rotation of the cluster secret", async () => {
+  await using members = new LocalMembers();
+  await startTwo(members, { peerProtocol: 19 }, {
+    clusterSecretFile: members.file("new", "the new secret of the cluster"),
+    previousClusterSecretFile: `${members.folder}/secret`,
+    queryPlus: "plus",
+  });
+  await until(async () => (await members.problems("n1", token)).length > 0);
+  deepEqual(await members.problems("n1", token), [
+    "--query-plus differs between nodes (n1: auto; n2: plus)",
+  ]);
+});
