@@ -361,7 +361,8 @@ Deno.test(
     await setAll(node, "text");
     await untilSpread(node, 2);
     const way = ["--role", "router", "--join", `127.0.0.1:${node.setting.peerPort}`];
-    const router = site.node("r", [...way, ...secret, "--access-token", "second"], "second");
+    const ownToken = ["--access-token", "second", "--allow-weaker", "access-token-file"];
+    const router = site.node("r", [...way, ...secret, ...ownToken], "second");
     await start(router);
     const namesOf = async () => {
       const headers = { "ankylo-explain": "1" };
