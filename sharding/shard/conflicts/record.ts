@@ -77,6 +77,8 @@ export interface RecordReading {
 const recordFormat = 1;
 const Place = { inside: 0, key: 1, entry: 2 } as const;
 const insideSizeBytesMax = 128;
+/** A retained copy is replaced by each write, so an entry of its own would only add a write and a tombstone. */
+const retainedSizeBytesMax = 2_048;
 const mergingKinds: readonly Write["kind"][] = ["fields", "max", "min"];
 const forEver = 1;
 const noBytes = new Uint8Array(0);
@@ -277,10 +279,10 @@ function encodeRecord(
   out.varint(record.droppedCount);
   out.list(record.writes, (out, write) => {
     const { envelope } = write;
-    const isSmall = envelope.length <= insideSizeBytesMax;
+    const isRetained = links.mergeRules !== undefined && outlivesExpiry(write);
+    const isSmall = envelope.length <= (isRetained ? retainedSizeBytesMax : insideSizeBytesMax);
     // It is read as a delete once the key has expired, and an amount cannot be one.
-    const isShown = envelope === shown && !write.isAmount &&
-      !(links.mergeRules !== undefined && outlivesExpiry(write));
+    const isShown = envelope === shown && !write.isAmount && !isRetained;
     const place = isShown ? Place.key : isSmall ? Place.inside : Place.entry;
     const stored = {
       ...write,
