@@ -100,7 +100,7 @@ const lostUpdate: Rule = (entry, all, { lost }) => {
     later(one, all).some((next) =>
       next.isTouch && !next.isPrevious && next.parent === one.id
         ? isSettled(next)
-        : mayHaveSeen(next, one)
+        : mayHaveSeen(next, one, all)
     );
   const isOpen = (one: Entry) =>
     one.isDerived && !one.isPrevious && one.after?.text === entry.after?.text && !isSettled(one);
@@ -147,10 +147,12 @@ function later(entry: Entry, all: readonly Entry[]): Entry[] {
 }
 
 /** A site may have forgotten a deletion, and a merged document names only one of its writers. */
-function mayHaveSeen({ before, parent }: Entry, { id, after }: Entry): boolean {
+function mayHaveSeen({ before, parent }: Entry, other: Entry, all: readonly Entry[]): boolean {
+  const { id, after } = other;
   if (before === undefined || after === undefined) return before === after;
+  const isMerged = all.find((one) => one.id === parent)?.after?.text !== before.text;
   return parent === id ||
-    (before.text !== after.text && wordsOf(after).some((word) => has(before, word)));
+    ((isMerged || before.text !== after.text) && wordsOf(after).some((word) => has(before, word)));
 }
 
 /** Returns whether a chain of writers leads from one write back to another. */
