@@ -71,6 +71,10 @@ export const keyExamples: Examples = {
     url: "/v1/undo/transactions?after=1m",
     response: { transactions: [{ versionstamp, keyCount: 2 }], cursor: null },
   },
+  listLostWrites: {
+    url: "/v1/undo/lost?prefix=greeting",
+    response: { writes: [], cursor: null },
+  },
   findUniqueConflicts: {
     url: "/v1/undo/conflicts?prefix=greeting",
     body: {
