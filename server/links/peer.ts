@@ -266,12 +266,16 @@ export class Peer {
   async take({ page, ...body }: Body): Promise<boolean> {
     const { link } = this;
     if (page === undefined || link.direction === "out" || this.#isHalted) return false;
+    const { states, settle, mark } = this.#config;
+    // Heads announce the rules of version 20 at once, so the page may already need them.
+    if (mark.version >= 20 && states.settings.mergeRules === undefined) {
+      await states.change(() => settleMergeRules(states, this.#config));
+    }
     const isTaken = await this.#current.taker.take(link, { ...body, page }).catch((error) => {
       if (error?.code === "request_too_large") this.drop(error);
       throw error;
     });
     if (isTaken) this.counts.takenKeys += body.keys?.length ?? 0;
-    const { states, settle } = this.#config;
     const mayEndFirstCopy = isTaken && page.end === undefined && states.settings.firstCopyFrom;
     if (mayEndFirstCopy) await settle();
     return isTaken;

@@ -162,6 +162,8 @@ export class Site {
   /** The token that it wants of peers. */
   token: string | undefined;
   aheadMs: number;
+  /** The pin of a single node at its next start. */
+  peerProtocol: number | undefined;
   readonly #shape: SiteShape;
   readonly #all: LinkedClusters;
   readonly #names: readonly string[];
@@ -170,6 +172,7 @@ export class Site {
   constructor(name: string, shape: SiteShape, all: LinkedClusters) {
     this.name = name;
     this.aheadMs = shape.aheadMs ?? 0;
+    this.peerProtocol = shape.peerProtocol;
     this.#shape = shape;
     this.#all = all;
     this.hub = new MemoryHub(all.clock, { delayMs: 0.25 });
@@ -303,7 +306,7 @@ export class Site {
       options: { log: { segmentSizeBytes: 1_048_576 }, ...options },
       executor: new InlineCompactionExecutor({ disk, clock }),
       layout: { shardCount: shardCount ?? 1 },
-      peerProtocol: this.#shape.peerProtocol,
+      peerProtocol: this.peerProtocol,
       links: {
         ...{ logSizeBytesMax: 2 ** 33, awayMs: 7 * 86_400_000, ...limits },
         caller: all.callerOf(this.#callsAs ?? this.name),
