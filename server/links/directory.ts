@@ -122,6 +122,45 @@ export function metByAll(rows: readonly Row[], mets: readonly Met[]): Knowledge 
   return all;
 }
 
+/** The time up to which the writes of a prefix have been exchanged. */
+export interface Exchanged {
+  readonly prefix: string;
+  readonly upTo: number;
+}
+
+/**
+ * Returns the prefixes for which one-way links keep some cluster from ever meeting the writes that this one holds.
+ *
+ * Up to the time of each, this cluster has received from all that can reach it, and all that it can reach have received
+ * from it. The times are on different clocks.
+ */
+export function exchangedOneWay(
+  rows: readonly Row[],
+  { mets, knowledge }: { readonly mets: readonly Met[]; readonly knowledge: Knowledge },
+): Exchanged[] {
+  const [own] = rows;
+  return [...new Set(own.links.flatMap((link) => link.prefixes))].flatMap((prefix) => {
+    const identitiesWithout = (skipped?: LinkDirection): number[] => {
+      const linksOf = (name: string): Edge[] =>
+        edgesOf(rows, name, prefix).filter(({ direction }) => direction !== skipped);
+      return [...reached(own.name, linksOf)].slice(1)
+        .map((name) => rows.find((row) => row.name === name)?.identity ?? 0);
+    };
+    const [receivers, senders] = [identitiesWithout("in"), identitiesWithout("out")];
+    if (receivers.length === identitiesWithout().length) return [];
+    const versionsOf = (identity: number, known: Knowledge = []): number[] =>
+      combined(rangesOf([prefix]), known, (wanted, seen) => wanted && (seen ?? wanted))
+        .map(({ seen }) => seen.get(identity) ?? 0);
+    const versions = [
+      ...senders.flatMap((identity) => versionsOf(identity, knowledge)),
+      ...receivers.flatMap((identity) =>
+        versionsOf(own.identity, mets.find((met) => met.identity === identity)?.knowledge)
+      ),
+    ];
+    return { prefix, upTo: Math.min(...versions) };
+  });
+}
+
 /** Returns the middle clock less the own one; of two, the slower counts. Undefined if no other is known. */
 export function middleClock(rows: readonly Row[]): number | undefined {
   const offsets = new Map([[rows[0].name, 0]]);

@@ -34,6 +34,8 @@ export interface SweepConfig {
   readonly logger: Logger;
   /** Returns the writes of a key that all clusters are known to have met. Too few do no harm. */
   met(key: string): Seen;
+  /** Returns the age at which a delete of a key goes though some cluster has not met it. It may be `Infinity`. */
+  awayMicros(key: string): number;
   /** Writes an event for operators, if the meta group takes it. */
   tell(event: EventText): void;
 }
@@ -44,8 +46,8 @@ const commitMsMax = 10_000;
 /** The first read may have to pass millions of tombstones. */
 const readMsMax = 300_000;
 const batchKeyCountMax = 256;
-/** A delete stays until every linked cluster has met it. Without it, an older update of theirs would win unlisted. */
-const awayMicros = 2 ** 51;
+/** Stands for `Infinity` in the log. */
+const awayMicrosMax = 2 ** 51;
 
 /** See the module. */
 export class Sweep {
@@ -77,7 +79,7 @@ export class Sweep {
 
   /** Tidies one batch. @returns True if more is due. @throws {ShardError} */
   async step(): Promise<boolean> {
-    const { reads, database, clock, met } = this.#config;
+    const { reads, database, clock, met, awayMicros } = this.#config;
     const within = (spanMs: number) => ({ deadlineMs: clock.monotonicMs() + spanMs });
     const at = await reads.closed(within(commitMsMax));
     const links = await reads.settings(at, within(commitMsMax));
@@ -87,8 +89,10 @@ export class Sweep {
     const question = { start: this.#start, now, at, links, keyCountMax: this.#keyCountMax };
     const { rows, next } = await reads.due(question, within(readMsMax));
     if (rows.length > 0) {
-      const changes = rows.map(([entry]) => linkedKeyOf(entry))
-        .map((key) => [key, { met: met(key), awayMicros }] as const);
+      const changes = rows.map(([entry]) => linkedKeyOf(entry)).map((key) => {
+        const micros = Math.min(Math.round(awayMicros(key)), awayMicrosMax);
+        return [key, { met: met(key), awayMicros: micros }] as const;
+      });
       const command = {
         kind: "link",
         settingsVersion: links.version,

@@ -13,7 +13,7 @@ import type { MergeRules } from "../../sharding/shard/conflicts/settings.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import type { ElectionSetting } from "../../consensus/definitions.ts";
 import { Dialer, type DialerConfig } from "./dialer.ts";
-import { metByAll, middleClock } from "./directory.ts";
+import { type Exchanged, exchangedOneWay, metByAll, middleClock } from "./directory.ts";
 import { type HeadOf, settleFirstCopy } from "./first_copy.ts";
 import type { HoldLimits, LinkHolds } from "./holds.ts";
 import { type Knowledge, seenOf } from "./knowledge.ts";
@@ -57,6 +57,14 @@ interface Running {
   readonly ending: AbortController;
 }
 
+/** What the sweep may assume about the other clusters. */
+interface Progress {
+  /** The states that it was computed from. */
+  readonly from: readonly unknown[];
+  readonly metByAll: Knowledge;
+  readonly oneWay: readonly Exchanged[];
+}
+
 const upkeepMs = 1_000;
 /** Two clusters whose corrections are off in opposite ways still differ by less than a second. */
 const skewMicros = 400_000;
@@ -73,7 +81,7 @@ export class Work {
   readonly #shared: DialerConfig;
   readonly #running = new Map<string, Running>();
   readonly #headOf: HeadOf = (name) => this.#running.get(name)?.peer.heard?.head;
-  #met: { readonly from: readonly unknown[]; readonly knowledge: Knowledge } | undefined;
+  #known: Progress | undefined;
   #letGo: ReadonlyMap<string, string> = new Map();
 
   constructor(config: WorkConfig) {
@@ -83,7 +91,11 @@ export class Work {
       ...{ ...config, states },
       tell: (reason) => config.tell(eventOf("link", reason)),
     });
-    this.sweep = new Sweep({ ...config, met: (key) => seenOf(this.#metByAll, key) });
+    this.sweep = new Sweep({
+      ...config,
+      met: (key) => seenOf(this.#progress.metByAll, key),
+      awayMicros: (key) => this.#awayMicros(key),
+    });
     this.#shared = {
       ...{ ...config, states, setbacks },
       headOf: this.#headOf,
@@ -271,16 +283,30 @@ export class Work {
   }
 
   /** Nothing while a copy comes in: it may bring what has lost to a delete. */
-  get #metByAll(): Knowledge {
+  get #progress(): Progress {
     const { states } = this;
     const from = [states.book, states.taken, states.directory];
-    if (this.#met?.from.every((one, at) => one === from[at])) return this.#met.knowledge;
+    if (this.#known?.from.every((one, at) => one === from[at])) return this.#known;
     const isCopying = states.book.links.some((link) =>
       link.direction !== "out" && states.placeOf(link).position === 0
     );
-    const isKnown = states.links !== undefined && !isCopying;
-    this.#met = { from, knowledge: isKnown ? metByAll(states.rows, states.directory.mets) : [] };
-    return this.#met.knowledge;
+    if (states.links === undefined || isCopying) {
+      return this.#known = { from, metByAll: [], oneWay: [] };
+    }
+    const { rows, directory: { mets }, taken: { knowledge } } = states;
+    const oneWay = exchangedOneWay(rows, { mets, knowledge });
+    return this.#known = { from, metByAll: metByAll(rows, mets), oneWay };
+  }
+
+  /**
+   * A delete stays until every linked cluster has met it, or an older update of theirs would win unlisted. If one never
+   * can, it stays until the exchange of writes is beyond it by the retention, which allows for clock skew.
+   */
+  #awayMicros(key: string): number {
+    const times = this.#progress.oneWay.filter(({ prefix }) => key.startsWith(prefix));
+    if (times.length === 0) return Infinity;
+    const lagMicros = this.config.reads.versionNow - Math.min(...times.map(({ upTo }) => upTo));
+    return 1_000 * this.config.limits().awayMs + Math.max(0, lagMicros);
   }
 
   #background(work: Promise<unknown>): Promise<void> {

@@ -64,8 +64,8 @@ export interface Tidy {
   /** The writes that all clusters are known to have met. */
   readonly met: Seen;
   /**
-   * A delete that is so old goes though somebody has not met it, unless it has ended amounts of others. Only log
-   * entries of release 0.6.0 and earlier have a time that is ever reached.
+   * A delete that is so old goes though somebody has not met it, unless it has ended amounts of others. Since
+   * release 0.7.0, this time is reached only if one-way links keep some cluster from ever meeting it.
    */
   readonly awayMicros: number;
 }

@@ -120,7 +120,7 @@ export class LinkedData {
     const met = new Map([[own, 2 ** 52], [peer, 2 ** 52]]);
     return new Sweep({
       ...{ reads: this.reads, database, clock, logger: silentLogger },
-      ...{ met: () => met, tell() {}, ...given },
+      ...{ met: () => met, awayMicros: () => Infinity, tell() {}, ...given },
     });
   }
 }
