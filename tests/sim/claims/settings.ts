@@ -10,7 +10,7 @@
 import { versionstampText } from "../../../server/wire/times.ts";
 import { drawOne } from "../configuration/configuration.ts";
 import { SiteClients } from "../switchover/site_clients.ts";
-import { expectGreen } from "./green.ts";
+import { acceptLayout, expectGreen } from "./green.ts";
 import { retentionsMs } from "./plan.ts";
 import { addNode, finishRemoval } from "./previews.ts";
 import { FalseClaimError, type Stage } from "./stage.ts";
@@ -137,6 +137,8 @@ export async function exchangeMember(stage: Stage, truth: SettingsTruth): Promis
     await stage.command(`remove ${name}`, others);
     return false;
   });
+  // The new member has raised the expected number of replicas.
+  if (primary.size.dataCount < stage.plan.replicaCount) await acceptLayout(stage);
 }
 
 /** Replaces release 0.6.0 node by node. */
