@@ -10,7 +10,8 @@ import type { Steps } from "../../../storage/env/mod.ts";
 import type { Intent } from "../conflicts/rule.ts";
 import type { Check } from "./check.ts";
 import type { Commit, Effects } from "./commit.ts";
-import { derivedIntent } from "./mutation_traits.ts";
+
+const replacing: Intent = { kind: "derived", delta: undefined, isReplacing: true };
 
 /** Returns the intents of a command that writes one key. */
 export function intentsOfKey(
@@ -18,7 +19,7 @@ export function intentsOfKey(
   isDerived: boolean,
   { links }: Commit,
 ): Effects["intents"] {
-  return isDerived && links?.mergeRules !== undefined ? new Map([[key, derivedIntent]]) : undefined;
+  return isDerived && links?.mergeRules !== undefined ? new Map([[key, replacing]]) : undefined;
 }
 
 /** Marks the keys that a transaction has both checked and replaced. Arithmetic and touches still merge. */
@@ -34,7 +35,7 @@ export function* markChecked(
     if (intent !== undefined) continue;
     const isChecked = checked.has(key) ||
       ranges.some(({ start = "", end }) => key >= start && (end === undefined || key < end));
-    if (isChecked) intents.set(key, derivedIntent);
+    if (isChecked) intents.set(key, replacing);
     if (meter.isDue(ranges.length)) yield;
   }
 }

@@ -4,7 +4,7 @@
  * ```
  * join:   u8 0, or 1 if it is told | seen | varint count, names | varint count, writes
  * tidy:   u8 2 | seen | varint time after which nobody is waited for
- * intent: u8 0 sum, 1 max, 2 min, 3 derived, + 4 with a total | [number]
+ * intent: u8 0 sum, 1 max, 2 min, 3 derived, + 4 with a total, + 8 if it replaces | [number]
  * ```
  *
  * On disk: never renumber.
@@ -92,6 +92,7 @@ export interface ChangeContext extends RecordReading {
 const tidyCode = 2;
 const intentKinds = ["sum", "max", "min", "derived"] as const;
 const flagDelta = 4;
+const flagReplacing = 8;
 /** A delete is first looked at after this time, and then each time its age has doubled. */
 const deadMicros = 60_000_000;
 /** Lost writes are looked at once a day: their policy may have changed. */
@@ -328,17 +329,19 @@ export function decodeLinkChange(bytes: Uint8Array): LinkChange {
 }
 
 /** Appends an intent. */
-export function encodeIntent(out: ByteWriter, { kind, delta }: Intent): void {
-  out.u8(intentKinds.indexOf(kind) | (delta === undefined ? 0 : flagDelta));
+export function encodeIntent(out: ByteWriter, { kind, delta, isReplacing }: Intent): void {
+  const flags = (delta === undefined ? 0 : flagDelta) | (isReplacing ? flagReplacing : 0);
+  out.u8(intentKinds.indexOf(kind) | flags);
   if (delta !== undefined) encodeNumber(out, delta);
 }
 
 /** Reads an intent. @throws {MalformedBytesError} */
 export function decodeIntent(reader: ByteReader): Intent {
   const head = reader.u8();
-  const kind = intentKinds.at(head & ~flagDelta);
+  const kind = intentKinds.at(head & ~(flagDelta | flagReplacing));
   if (kind === undefined) {
     throw new UnknownFormatError(`A lock has intent ${head}, which requires a newer release`);
   }
-  return { kind, delta: (head & flagDelta) === 0 ? undefined : decodeNumber(reader) };
+  const delta = (head & flagDelta) === 0 ? undefined : decodeNumber(reader);
+  return (head & flagReplacing) === 0 ? { kind, delta } : { kind, delta, isReplacing: true };
 }

@@ -41,6 +41,8 @@ export interface Intent {
   readonly kind: "sum" | "max" | "min" | "derived";
   /** The total of the additions; undefined if there was none. */
   readonly delta: Count | undefined;
+  /** Set for a derived write that replaces the whole key as a put does, instead of updating it. */
+  readonly isReplacing?: true;
 }
 
 /** A write by a client of this cluster. */
@@ -173,7 +175,8 @@ function withLifetime(
   const { identity, version, intent, isMerging = false } = local;
   const { base, envelope } = view;
   const [before, at] = [envelope && expiryOfWrite({ envelope }), expiryOfWrite(write)];
-  const isPlain = intent === undefined && !isMerging && Math.min(at, before ?? at) === Infinity;
+  const isPut = intent === undefined || intent.isReplacing === true;
+  const isPlain = isPut && !isMerging && Math.min(at, before ?? at) === Infinity;
   if (isPlain) return write;
   const isTouch = base !== undefined && intent?.kind === "sum" && intent.delta === undefined;
   const seen = base && (view.expiry?.change ?? changeOf(base));

@@ -52,6 +52,7 @@ type Wish =
   | typeof sessions[number][number];
 
 const derived = { kind: "derived", delta: undefined } as const;
+const replacing = { ...derived, isReplacing: true } as const;
 
 /** Returns a key as it is now. */
 export function look(cluster: Cluster, key: string, version = cluster.next().version) {
@@ -79,12 +80,20 @@ export class Clients {
     const change = this.#changeOf(wish, before.text, cluster.links.isExact);
     if (change === undefined) return;
     const { text, intent } = change;
-    const kept = intent === undefined || text === undefined ? undefined : before.expiry;
+    const kept = intent === undefined || intent.isReplacing || text === undefined
+      ? undefined
+      : before.expiry;
     const expiry = ttlMicros === undefined || text === undefined
       ? kept
       : context.version + ttlMicros;
     const envelope = text === undefined ? undefined : envelopeOf(text, { expiry });
-    const update = intent?.kind !== "sum" ? intent?.kind : wish === "touch" ? wish : "add";
+    const update = intent?.isReplacing
+      ? undefined
+      : intent?.kind !== "sum"
+      ? intent?.kind
+      : wish === "touch"
+      ? wish
+      : "add";
     const kind = envelope === undefined ? "delete" : update ?? "set";
     const isChecked = intent?.kind === "derived";
     const writes = localWrites({ key, envelope, intent }, context);
@@ -150,9 +159,9 @@ export class Clients {
     const { draw } = this;
     const word = () => `w${++this.#wordCount}`;
     if (wish === "word") return { text: `"${word()}"` };
-    if (wish === "checked word") return { text: `"${word()}"`, intent: derived };
+    if (wish === "checked word") return { text: `"${word()}"`, intent: replacing };
     if (wish === "constant") return { text: "{}" };
-    if (wish === "checked constant") return { text: "{}", intent: derived };
+    if (wish === "checked constant") return { text: "{}", intent: replacing };
     if (wish === "checked delete") return text === undefined ? undefined : { intent: derived };
     if (wish === "number") return { text: String(draw(20)) };
     if (wish === "delete") return text === undefined ? undefined : {};

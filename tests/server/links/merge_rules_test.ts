@@ -207,6 +207,20 @@ Deno.test("An increment lasts as long as its counter, which another site has tou
   deepEqual(await outcome(all, "added"), [25, touchedAt + hourMicros, 0]);
 });
 
+Deno.test("A conditional put without a TTL that wins does not take the loser's TTL", async () => {
+  await using all = await linked({ east: { shardCount: 3 }, west: {} });
+  const [east, west] = all.sites.values();
+  const keys = ["a", "b", "c", "d"];
+  const version = await commit(east, keys.map((key) => set(key, "first")));
+  const checks = keys.map((key) => ({ key, version }));
+  await apart(
+    all,
+    () => commit(west, keys.map((key) => set(key, "brief", hourMicros))),
+    () => commit(east, keys.map((key) => set(key, "lasting")), checks),
+  );
+  for (const key of keys) deepEqual(await outcome(all, key), ["lasting", undefined, 1]);
+});
+
 Deno.test("Of two touches the longer applies, and a shortening that loses is listed", async () => {
   await using all = await linked({ east: {}, west: {} });
   const [east, west] = all.sites.values();
