@@ -13,6 +13,7 @@ import {
   attributionOf,
   detailsOf,
   type Effect,
+  hasDetails,
   unknownAttribution,
   withDetails,
 } from "../model/origin.ts";
@@ -31,7 +32,7 @@ export function effectOf({ kind }: Write): Effect {
 /** Returns a received write with its time, which a sender of release 0.6.0 or earlier does not put into the writer. */
 export function withOriginTime(write: Write): Write {
   const writer = writerOf(write);
-  if (detailsOf(writer) !== undefined) return write;
+  if (hasDetails(writer)) return write;
   const details = { effect: effectOf(write), time: write.version };
   return { ...write, envelope: withWriter(write.envelope, withDetails(writer, details)) };
 }
@@ -45,8 +46,8 @@ export function attributedValue(
   envelope: Uint8Array,
   { view, before }: { readonly view: View; readonly before: readonly Write[] },
 ): Uint8Array {
-  const added = [...new Set([...view.shown, ...view.merge?.parts ?? []])]
-    .filter((write) => !before.some((old) => isSameName(old, write)));
+  const parts = view.merge ? [...new Set([...view.shown, ...view.merge.parts])] : view.shown;
+  const added = parts.filter((write) => !before.some((old) => isSameName(old, write)));
   const isMerged = (view.merge?.parts.length ?? 0) > 1;
   if (added.length === 1 && added[0].envelope === envelope && !isMerged) return envelope;
   // An increment may leave an amount and another write. It is only an increment if that write sets nothing.

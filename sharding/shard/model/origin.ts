@@ -60,15 +60,26 @@ export const unknownAttribution: Attribution = {
 
 /** Returns a writer with details. @param site Is used unless the writer names one. */
 export function withDetails(writer: string, details: OriginDetails, site = ""): string {
-  const [who, label = "", named] = writer.split("\n");
+  const [who, label = "", named] = writer.includes("\n") ? writer.split("\n") : [writer];
   const { effect, time, earliest, increment } = details;
-  const times = `${time.toString(36)} ${earliest?.toString(36) ?? ""}`;
+  const text = base36(time);
+  const times = `${text} ${
+    earliest === undefined ? "" : earliest === time ? text : base36(earliest)
+  }`;
   const rest = increment === undefined ? "" : ` ${increment}`;
   return `${who}\n${label}\n${named || site}\n${effectCodes[effect]} ${times}${rest}`;
 }
 
+/** Tells whether a writer has a line for details, without parsing it. */
+export function hasDetails(writer: string): boolean {
+  let count = 0;
+  for (let at = writer.indexOf("\n"); at >= 0; at = writer.indexOf("\n", at + 1)) count++;
+  return count >= lineCount - 1;
+}
+
 /** Returns the details of the first origin in a writer, if it has valid ones. */
 export function detailsOf(writer: string): OriginDetails | undefined {
+  if (!hasDetails(writer)) return undefined;
   const line = writer.split("\n", lineCount).at(lineCount - 1) ?? "";
   const [, code, time, earliest, increment] =
     /^(\w) ([\da-z]{1,10}) ([\da-z]{1,10})?(?: (\S*)|$)/.exec(line) ?? [];
@@ -105,4 +116,10 @@ export function attributionOf(writer: string, version: number): Attribution {
 /** Returns the time of a received change at its site; undefined for a local one, and if it is unknown. */
 export function originTimeOf({ cluster, origins }: Attribution): number | undefined {
   return cluster === undefined ? undefined : origins?.[0].time;
+}
+
+/** Every replicated write has a time, and `toString` is several times faster for small integers. */
+function base36(version: number): string {
+  const high = Math.floor(version / 36 ** 5);
+  return (high | 0).toString(36) + ((version - high * 36 ** 5) | 0).toString(36).padStart(5, "0");
 }

@@ -35,6 +35,7 @@ import {
   MalformedBytesError,
   setU64,
   UnknownFormatError,
+  writePooled,
 } from "../../../storage/env/mod.ts";
 import { writerWithRole } from "./item_role.ts";
 
@@ -320,8 +321,9 @@ export function withExpiry(envelope: Uint8Array, expiry: number): Uint8Array {
 export function withWriter(
   envelope: Uint8Array,
   writer: string,
-  out: ByteWriter = new ByteWriter(envelope.length + writer.length + 2),
+  out?: ByteWriter,
 ): Uint8Array {
+  if (out === undefined) return writePooled((pooled) => void withWriter(envelope, writer, pooled));
   const start = out.length;
   out.u8(writer === "" ? envelope[0] & ~flagWriter : envelope[0] | flagWriter);
   if ((envelope[0] & expiryFlag) !== 0) out.bytes(envelope.subarray(1, 1 + expirySizeBytes));
