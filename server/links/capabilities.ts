@@ -5,13 +5,14 @@
  * `Ask.acceptsDerived` and `Head.exact`. Such a peer may lack one for a while, until it has seen all its members. It
  * reads the same fields from us, so every message still has them.
  *
- * A write is never changed to suit a peer. The page is withheld instead, which the peer cannot tell from a lost
- * response, so its position stays and nothing is lost.
+ * Only the writer of a write is ever changed to suit a peer. Otherwise the page is withheld, which the peer cannot tell
+ * from a lost response, so its position stays and nothing is lost.
  *
  * @module
  */
 import { hasMovedExpiry } from "../../sharding/shard/conflicts/lifetime.ts";
 import type { Write } from "../../sharding/shard/conflicts/write.ts";
+import { valueWriter, withWriter } from "../../sharding/shard/model/value.ts";
 import type { Row } from "./directory.ts";
 import { mergesExpiries } from "./merge_rules.ts";
 import type { Ask, Head, PageKey } from "./message.ts";
@@ -68,6 +69,19 @@ export function neededBy(
   capabilities: readonly Capability[],
 ): Capability | undefined {
   return capabilities.find((one) => keys.some(({ fresh }) => requirements[one].isNeededBy(fresh)));
+}
+
+/**
+ * Returns a key for a peer below cluster version 20, whose writers end with the name of their site. Release 0.6.0 would
+ * take the details of an origin for a part of that name, and could not adopt the site's jobs.
+ */
+export function withoutOriginDetails(key: PageKey): PageKey {
+  const fresh = key.fresh.map((write) => {
+    const { envelope } = write;
+    const writer = valueWriter(envelope, 0, envelope.length).split("\n", 3).join("\n");
+    return { ...write, envelope: withWriter(envelope, writer) };
+  });
+  return { ...key, fresh };
 }
 
 /** Explains a halt, with its remedy. In ASCII, because it is also sent to the peer. */

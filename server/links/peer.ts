@@ -18,6 +18,7 @@ import {
   lackedBy,
   messageVersion,
   neededBy,
+  withoutOriginDetails,
 } from "./capabilities.ts";
 import { answerCheck } from "./comparison.ts";
 import { joinedRows, rangesOf, refusal } from "./directory.ts";
@@ -34,7 +35,7 @@ import {
   type Message,
   withoutToken,
 } from "./message.ts";
-import { settleMergeRules } from "./merge_rules.ts";
+import { mergesExpiries, settleMergeRules } from "./merge_rules.ts";
 import { rootsAcceptingTags, rootsAmong, settleTags, type TagsConfig } from "./session_tags.ts";
 import type { Setbacks } from "./setbacks.ts";
 import { jsonOf, versionEnd } from "./shape.ts";
@@ -259,7 +260,9 @@ export class Peer {
     }
     const body = await this.#current.giver.give(this.link, ask, wait);
     this.#awaited ??= neededBy(body.keys ?? [], lacked);
-    return mayGive(ask) ? body : {};
+    if (!mayGive(ask)) return {};
+    const isPrevious = body.keys && this.heard && !mergesExpiries(this.heard.head);
+    return isPrevious ? { ...body, keys: body.keys.map(withoutOriginDetails) } : body;
   }
 
   /** Takes the page of a message, if it has one that fits. @throws {LinkError} @throws {ShardError} */
