@@ -35,6 +35,7 @@ import { runOverloadPart } from "./overload_part.ts";
 import { postgresProgram } from "./peers.ts";
 import { runQueuesPart } from "./queues_part.ts";
 import { runRebuildPart } from "./rebuild_part.ts";
+import { runRegionsPart } from "./regions_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
 import { runScaleOutPart } from "./scale_out_part.ts";
 import { runScaleSimPart } from "./scale_sim_part.ts";
@@ -65,6 +66,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     "scale-sim": runScaleSimPart,
     failover: runFailoverPart,
     switchover: runSwitchoverPart,
+    regions: runRegionsPart,
     leases: runLeasesPart,
     overload: runOverloadPart,
     light: runLightPart,

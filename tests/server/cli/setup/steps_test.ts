@@ -7,28 +7,18 @@ import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { shellWord } from "../../../../server/cli/support/output.ts";
 import project from "../../../../deno.json" with { type: "json" };
-import { commandFlags, launcherFlags } from "../../../support/command_process.ts";
+import { launcherFlags } from "../../../support/command_process.ts";
 import { freePorts } from "../../../support/free_ports.ts";
-import { findProgram, sh } from "../../../support/programs.ts";
+import { sh } from "../../../support/programs.ts";
 import { RunningProcess } from "../../../support/running_process.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 import { runExamples } from "../../../deploy/shell_examples.ts";
 import { commandsBelow, filesIn, generate } from "./generated.ts";
+import { canPaste, withCommands } from "./pasted_commands.ts";
 
 const main = fileURLToPath(new URL("../../../../server/main.ts", import.meta.url));
-const program = [Deno.execPath(), "run", ...commandFlags, "-A", main].map(shellWord).join(" ");
-const ignore = !["bash", "curl", "openssl"].every(findProgram);
-
-/** Writes shell scripts, and returns the variables with which they are commands. */
-function withCommands(folder: string, scripts: Record<string, string>): Record<string, string> {
-  for (const [name, script] of Object.entries({ ankylo: `exec ${program} "$@"`, ...scripts })) {
-    Deno.writeTextFileSync(`${folder}/${name}`, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
-  }
-  // Hides the user's own curl configuration.
-  Deno.writeTextFileSync(`${folder}/.curlrc`, "");
-  return { PATH: `${folder}:${Deno.env.get("PATH")}`, CURL_HOME: folder, no_proxy: "127.0.0.1" };
-}
+const ignore = !canPaste;
 
 Deno.test(
   "the printed steps start a cluster, add a node and renew certificates",
