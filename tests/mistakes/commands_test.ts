@@ -63,7 +63,7 @@ const emptyWithAll: readonly string[] = [
 const samples: readonly string[] = [
   ...["1", "2", "1s", "2s", "80000000", "90000000", "1796306700", "1796306701"],
   ...["a=string", "b=string", "utf-8", "utf-16le", "127.0.0.1:1", "127.0.0.1:2"],
-  ...["127.0.0.1", "127.0.0.2", "2000", "2001"],
+  ...["127.0.0.1", "127.0.0.2", "2000", "2001", "true", "false", "retention", "autovacuum"],
 ];
 
 const token = "the-token-of-this-test-0123456789";

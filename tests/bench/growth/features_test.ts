@@ -23,7 +23,7 @@ const routeReasons: Reasons = {
   "It reads or changes one of a bounded number of rules or settings":
     /^((list|set|remove)Polic(y|ies)|(get|remove)Retention|listQuotas|removeQuota|listIndexes|dropIndex|(set|remove)Partitions|listTokens|rotateToken|(get|create|delete)RestorePoints?|(get|change)BackupPolicy|forgetArchive|getLinks|(remove|pause|resume)Link|(get|finalize)Upgrade)$/,
   "A row reaches it through the CLI, Deno KV or the helpers of its program":
-    /^(getJob|runClusterVerb|(get|put|check|waitFor|answer)Link|(open|read|write|watch)Kv)$/,
+    /^(getJob|runClusterVerb|listLostWrites|(get|put|check|waitFor|answer)Link|(open|read|write|watch)Kv)$/,
   "It needs a failover or a lost cluster, and the parts `failover` and `switchover` time those":
     /^(startRestore|(promote|pause|resume)Standby(To)?|(rehearse|check)Promotion|getSwitchover|runSwitchoverStep|(get|override|dismiss)Fencing|listDivergedWrites|adoptItems)$/,
   "The audit log has a bounded size": /^startAuditCheck$/,
