@@ -13,11 +13,11 @@ import { type LinkCaller, LinkError, type LinkPeer, withoutToken } from "./node/
 import { type Clock, type Logger, requestGate, silentLogger } from "../storage/env/mod.ts";
 import { bundleEndMs } from "./config/certificate_chain.ts";
 import { CertificateLog, expiryProblem } from "./config/certificate_health.ts";
-import { joinBytes } from "./middleware/body.ts";
-import { mediaTypes } from "./wire/forms.ts";
-import { linkMessageSizeBytesMax, orderSizeBytesMax, timeoutMsMax } from "./wire/limits.ts";
-import { type TrustingFetch, trustingFetch } from "./wire/trusting_fetch.ts";
-import { proxyNote } from "./wire/proxy.ts";
+import { joinBytes } from "./requests/exchange/body.ts";
+import { mediaTypes } from "./formats/forms.ts";
+import { linkMessageSizeBytesMax, orderSizeBytesMax, timeoutMsMax } from "./formats/limits.ts";
+import { type TrustingFetch, trustingFetch } from "./formats/trusting_fetch.ts";
+import { proxyNote } from "./formats/proxy.ts";
 
 type CallOptions = Parameters<LinkCaller["call"]>[2];
 

@@ -13,14 +13,17 @@ import type { Assembly } from "./assemble.ts";
 import type { ServerConfig } from "./config/config.ts";
 import type { Credentials } from "./config/credentials.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
-import type { EtcdPort } from "./etcd/port.ts";
-import { ApiListener, type ListenerTls } from "./http/api_listener.ts";
-import { IdleConnections, openDescriptorCount } from "./http/idle_connections.ts";
-import { setNoDelay } from "./http/no_delay.ts";
-import type { Handler } from "./middleware/page_access.ts";
+import type { EtcdPort } from "./api/etcd/port.ts";
+import { ApiListener, type ListenerTls } from "./transport/http_listener/api_listener.ts";
+import {
+  IdleConnections,
+  openDescriptorCount,
+} from "./transport/http_listener/idle_connections.ts";
+import { setNoDelay } from "./transport/http_listener/no_delay.ts";
+import type { Handler } from "./requests/exchange/page_access.ts";
 import type { WorkerPlan } from "./threads/front_count.ts";
 import { Fronts } from "./threads/fronts.ts";
-import { splitUrl } from "./wire/url.ts";
+import { splitUrl } from "./formats/url.ts";
 
 /** How long a shutdown lets clients read their last responses. */
 const readMsMax = 2_000;
@@ -106,7 +109,7 @@ export class Listeners {
   async listenForEtcd(tls: Credentials["tls"]): Promise<void> {
     const { config, reserve, assembly } = this.#options;
     if (config.text("etcdListen") === undefined) return;
-    const { listenForEtcd } = await import("./etcd/port.ts");
+    const { listenForEtcd } = await import("./api/etcd/port.ts");
     this.#etcd = await listenForEtcd(config, {
       tls,
       logger: () => assembly()?.logger,

@@ -17,7 +17,7 @@
  * @module
  */
 import { DescriptorReserve, onBrokenInvariant } from "../storage/env/mod.ts";
-import { preloadChain } from "./archive/credential_chain.ts";
+import { preloadChain } from "./object_stores/credential_chain.ts";
 import { assemble, type Assembly } from "./assemble.ts";
 import type { AssembleOptions, HostParts } from "./assembly/options.ts";
 import { withAbsolutePaths } from "./config/absolute_paths.ts";
@@ -31,15 +31,15 @@ import { type Credentials, readCredentials } from "./config/credentials.ts";
 import { readRuntimeCa } from "./config/runtime_ca.ts";
 import { followTokenFile } from "./config/token_file.ts";
 import { CredentialReloader } from "./credential_reloader.ts";
-import { failedResponse, startingResponse } from "./http/unavailable.ts";
+import { failedResponse, startingResponse } from "./transport/http_listener/unavailable.ts";
 import { Listeners } from "./listeners.ts";
-import { keepEventSources } from "./middleware/event_source.ts";
-import { allowPages, type Handler } from "./middleware/page_access.ts";
+import { keepEventSources } from "./requests/exchange/event_source.ts";
+import { allowPages, type Handler } from "./requests/exchange/page_access.ts";
 import { frontCountOf, type WorkerPlan } from "./threads/front_count.ts";
 
 export { ConfigError, type ConfigErrorCode, readConfig } from "./config/config.ts";
 export type { ConfigSources, ServerConfig, Setting } from "./config/config.ts";
-export { proxyAwareFetch } from "./wire/proxy.ts";
+export { proxyAwareFetch } from "./formats/proxy.ts";
 export type { HostParts } from "./assembly/options.ts";
 
 /** The part of `stopTimeout` that is reserved for the archives, up to half of it. */

@@ -101,7 +101,7 @@ async function buildCommand(stage: string, source: string): Promise<string> {
   const folder = `${stage}/lib/command`;
   // The chunks of an earlier build have other names.
   rmSync(folder, { recursive: true, force: true });
-  const importer = Deno.readTextFileSync(`${root}server/archive/credential_chain.ts`);
+  const importer = Deno.readTextFileSync(`${root}server/object_stores/credential_chain.ts`);
   const sdk = importer.match(`${sdkPackage}@[^"]+`)?.[0];
   if (sdk === undefined) throw new Error(`Cannot pack: found no import of ${sdkPackage}`);
   const splitting = ["--code-splitting", `--external=${sdk}`, "--outdir", folder];

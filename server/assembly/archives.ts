@@ -12,7 +12,7 @@ import {
   noKeyId,
   ServingClock,
 } from "../../storage/env/mod.ts";
-import { openStore, type StoreAccess } from "../archive/open_store.ts";
+import { openStore, type StoreAccess } from "../object_stores/open_store.ts";
 import { type ArchiveSetup, checkTargets } from "../config/archive_settings.ts";
 import { ConfigError, type ServerConfig } from "../config/config.ts";
 import { permissionAdvice } from "../config/permission_advice.ts";

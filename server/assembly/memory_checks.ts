@@ -16,12 +16,12 @@ import {
   garbageLimits,
   memoryTrim,
   withReserved,
-} from "../admission/garbage_bound.ts";
+} from "../requests/admission/garbage_bound.ts";
 import type { ServerConfig } from "../config/config.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { memoryLimitOf, memorySettings } from "../config/memory_settings.ts";
 import type { Node } from "../node/lifecycle.ts";
-import type { RequestServer } from "../pipeline/request_server.ts";
+import type { RequestServer } from "../requests/pipeline/request_server.ts";
 import { nodeOptions } from "./node_options.ts";
 
 /** Bounds this thread's garbage while a node opens and replays its log, before `startMemoryChecks` can. */

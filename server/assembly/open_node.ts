@@ -5,7 +5,7 @@
  */
 import { SeededRandom, seedFromHost } from "../../storage/env/mod.ts";
 import { InlineCompactionExecutor, WorkerCompactionExecutor } from "../../storage/mod.ts";
-import { openStore, openStoreAsOf } from "../archive/open_store.ts";
+import { openStore, openStoreAsOf } from "../object_stores/open_store.ts";
 import { readArchiveSettings } from "../config/archive_settings.ts";
 import { bootstrapChecks, replacedIds } from "../config/bootstrap_settings.ts";
 import { memoryPlan } from "../config/memory_plan.ts";

@@ -6,9 +6,9 @@
  */
 import { ignoring, type NamedKey, noKeyId } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
-import { Fingerprints } from "../access/fingerprints.ts";
-import { whyRestartRefused } from "../access/member_admission.ts";
-import { RootTokens } from "../access/root_tokens.ts";
+import { Fingerprints } from "../requests/access/fingerprints.ts";
+import { whyRestartRefused } from "../requests/access/member_admission.ts";
+import { RootTokens } from "../requests/access/root_tokens.ts";
 import { ConfigError, refuse, type ServerConfig } from "../config/config.ts";
 import { equalFields } from "../config/equal_settings.ts";
 import { type ConfigField, flagOf } from "../config/field.ts";

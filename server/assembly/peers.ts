@@ -8,7 +8,7 @@
  * @module
  */
 import { TcpTransport } from "../../consensus/mod.ts";
-import { whyFounderRefused, whyNewcomerRefused } from "../access/member_admission.ts";
+import { whyFounderRefused, whyNewcomerRefused } from "../requests/access/member_admission.ts";
 import { bootstrapChecks } from "../config/bootstrap_settings.ts";
 import { cpuSlowdown } from "../config/cgroup_cpu.ts";
 import { ConfigError, refuse, type ServerConfig } from "../config/config.ts";

@@ -7,7 +7,7 @@ import type { Logger } from "../../storage/env/mod.ts";
 import { formatValue, type ServerConfig } from "../config/config.ts";
 import { apiSettings, storedOptions } from "../config/readers.ts";
 import { type StoredFieldName, storedFields } from "../config/stored_fields.ts";
-import type { AppConfig } from "../http/context.ts";
+import type { AppConfig } from "../requests/context/context.ts";
 import type { Node } from "../node/mod.ts";
 
 /** Returns a copy of the node's own options, in which those of stored settings always have their effective values. */

@@ -1,9 +1,9 @@
 /**
- * Chooses the secrets from which the IDs of unnamed access tokens are derived (`access/token_naming.ts`).
+ * Chooses the secrets from which the IDs of unnamed access tokens are derived (`requests/access/token_naming.ts`).
  *
  * @module
  */
-import { TokenNaming } from "../access/token_naming.ts";
+import { TokenNaming } from "../requests/access/token_naming.ts";
 import { namingSecretsOf } from "../legacy/token_ids.ts";
 import type { Node } from "../node/lifecycle.ts";
 import type { Host } from "./host.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { exemptLoopback } from "../wire/proxy.ts";
+import { exemptLoopback } from "../formats/proxy.ts";
 import { processIo } from "./cli_io.ts";
 import { runCli } from "./run.ts";
 import { listenWhileLoading } from "./support/signals.ts";

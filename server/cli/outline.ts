@@ -4,7 +4,7 @@
  * @module
  */
 import { Command } from "commander";
-import { productVersion } from "../wire/version.ts";
+import { productVersion } from "../formats/version.ts";
 import { type CommandEntry, commandGroups, hiddenCommands } from "./commands.ts";
 import { helpWidth } from "./support/command_line.ts";
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { revokeFfiPermission } from "../http/no_delay.ts";
+import { revokeFfiPermission } from "../transport/http_listener/no_delay.ts";
 
 revokeFfiPermission();
 await import("./entry.ts");

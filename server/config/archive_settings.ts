@@ -8,7 +8,7 @@
  */
 import { Cron } from "npm:croner@11.2.3";
 import type { ArchiveSettings, BackupPolicy } from "../node/mod.ts";
-import { keepHint, parseKeepMs } from "../wire/durations.ts";
+import { keepHint, parseKeepMs } from "../formats/durations.ts";
 import { policyParameters, splitUrls } from "./archive_url.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { withoutSecrets } from "./values.ts";

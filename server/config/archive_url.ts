@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parseBoolean } from "../wire/booleans.ts";
+import { parseBoolean } from "../formats/booleans.ts";
 
 /** The URL parameters that set the backup policy of an archive. */
 export const policyParameters: readonly string[] = [

@@ -15,7 +15,7 @@
  */
 import { dirname } from "node:path";
 import { frameAlignmentBytes } from "../node/defaults.ts";
-import { parseBoolean } from "../wire/booleans.ts";
+import { parseBoolean } from "../formats/booleans.ts";
 import {
   durationHint,
   durationText,
@@ -23,7 +23,7 @@ import {
   keepText,
   parseDurationMs,
   parseKeepMs,
-} from "../wire/durations.ts";
+} from "../formats/durations.ts";
 import { archiveUrls } from "./archive_url.ts";
 import { cpuSlowdown } from "./cgroup_cpu.ts";
 import { correctionOf } from "./corrections.ts";

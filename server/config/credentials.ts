@@ -22,7 +22,7 @@ export interface AccessToken {
   /** Short name for logs and change records. Two tokens may share one. */
   readonly name: string;
   readonly token: string;
-  /** Set while it is not fully valid: see `access/root_tokens.ts`. */
+  /** Set while it is not fully valid: see `requests/access/root_tokens.ts`. */
   readonly standing?: "retired" | "unconfirmed";
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { allowsWeaker, type NodeSettings, type OwnValue } from "../node/mod.ts";
-import { durationText } from "../wire/durations.ts";
+import { durationText } from "../formats/durations.ts";
 import { type ConfigField, flagOf } from "./field.ts";
 import { configFields } from "./fields.ts";
 

@@ -32,7 +32,7 @@ import {
   valueSizeBytesBounds,
   watchCountBounds,
 } from "../node/defaults.ts";
-import { ruleRetentionMsMax } from "../wire/limits.ts";
+import { ruleRetentionMsMax } from "../formats/limits.ts";
 import type { ConfigField } from "./field.ts";
 import { defaultListenAddress } from "./values.ts";
 

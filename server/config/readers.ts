@@ -4,7 +4,7 @@
  * @module
  */
 import type { StoredSettings } from "../node/mod.ts";
-import type { None } from "../wire/type_checks.ts";
+import type { None } from "../formats/type_checks.ts";
 import type { ServerConfig } from "./config.ts";
 import { configFields, type DeclaredField } from "./fields.ts";
 import type { SettingName, SettingValue } from "./settings.ts";
@@ -122,7 +122,7 @@ export const startupSettings = {
   ],
   "config/memory_settings.ts": ["storageMemory", "memoryLimit"],
   "config/open_files.ts": ["tableFilesMax"],
-  "etcd/port.ts": ["etcdListen", "etcdConnectionsMax"],
+  "api/etcd/port.ts": ["etcdListen", "etcdConnectionsMax"],
   "listeners.ts": ["httpWorkersAlways"],
   "mod.ts": ["stopTimeout"],
   "threads/front_count.ts": ["httpWorkers"],

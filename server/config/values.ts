@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { commaHint } from "../wire/durations.ts";
+import { commaHint } from "../formats/durations.ts";
 
 const sizePattern = /^(\d{1,16}(?:\.\d{1,20})?|\.\d{1,20})\s?(?:([kmgtp])(i)?)?(?:b|bytes?)?$/i;
 const bitsPattern = /[KMGTP]b$|bits?$|bps$/;

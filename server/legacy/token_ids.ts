@@ -1,5 +1,5 @@
 /**
- * Keeps the token IDs of a cluster that has not recorded its naming key yet (`access/token_naming.ts`).
+ * Keeps the token IDs of a cluster that has not recorded its naming key yet (`requests/access/token_naming.ts`).
  *
  * Leases, idempotency records and key history store IDs that were derived from the secret file read as plain UTF-8. For
  * a file in UTF-16, or with CRLF between lines, that text differs from the secret. It matters only until the key is

@@ -1,5 +1,5 @@
 /**
- * Decides whether the sessions of this site carry its tag (`wire/sessions.ts`).
+ * Decides whether the sessions of this site carry its tag (`formats/sessions.ts`).
  *
  * They do while it is linked, and every site in the directory accepts tags. Release 0.6.0 rejects them as invalid, so a
  * site announces that it accepts them only once it cannot be rolled back. Sites are named by their roots, which restores

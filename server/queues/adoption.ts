@@ -8,7 +8,7 @@
  */
 import { Slices } from "../../storage/env/mod.ts";
 import type { StoredEntry } from "../node/mod.ts";
-import { queueItemCountMax } from "../wire/limits.ts";
+import { queueItemCountMax } from "../formats/limits.ts";
 import { deadFolder, isItem, parseItemName } from "./formats/queue_item.ts";
 import { scanJobsToMove } from "./job_memory.ts";
 import type { MoveMemory, QueueStore } from "./store.ts";

@@ -7,7 +7,7 @@ import { coverageMark, raceWindow } from "../../storage/env/mod.ts";
 import type { Check, KeyRange } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { markedId, markersOf, recordKey } from "./formats/job_keys.ts";
-import { queueItemCountMax } from "../wire/limits.ts";
+import { queueItemCountMax } from "../formats/limits.ts";
 import {
   deadFolder,
   isDeadQueue,

@@ -4,7 +4,7 @@
  * @module
  */
 import type { NewValue, RequestIdentity } from "../node/mod.ts";
-import { queueReasonLengthMax } from "../wire/limits.ts";
+import { queueReasonLengthMax } from "../formats/limits.ts";
 import { deadFolder, itemName, parseItemName, pausesOf, termsOf } from "./formats/queue_item.ts";
 import { deadTarget } from "./dead_letters.ts";
 import { readJobToMove } from "./job_memory.ts";

@@ -20,9 +20,9 @@ import {
   ShardError,
   traitsOf,
 } from "../node/mod.ts";
-import { RequestError } from "../wire/errors.ts";
+import { RequestError } from "../formats/errors.ts";
 import { recordedPrefixLengthMax, recordKey } from "./formats/job_keys.ts";
-import { rolePreference } from "../wire/preferences.ts";
+import { rolePreference } from "../formats/preferences.ts";
 import {
   isItemKey,
   isMarked,

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { queueItemCountMax } from "../wire/limits.ts";
+import { queueItemCountMax } from "../formats/limits.ts";
 import { parseItemName } from "./formats/queue_item.ts";
 import { release } from "./deliveries.ts";
 import { headOf, readJob, readRecord } from "./jobs.ts";

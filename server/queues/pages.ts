@@ -5,7 +5,7 @@
  */
 import { Slices } from "../../storage/env/mod.ts";
 import type { KeyRange } from "../node/mod.ts";
-import { queueItemCountMax } from "../wire/limits.ts";
+import { queueItemCountMax } from "../formats/limits.ts";
 import { scanJobsToMove } from "./job_memory.ts";
 import { type Job, jobOf } from "./jobs.ts";
 import { isLocal } from "./ownership.ts";

@@ -14,7 +14,7 @@ import type {
   Watch,
   WatchRequest,
 } from "../node/mod.ts";
-import { versionNever } from "../wire/times.ts";
+import { versionNever } from "../formats/times.ts";
 import type { LeaseGrace } from "./grace.ts";
 
 /** Every change of a job is one of these. */

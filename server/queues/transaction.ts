@@ -21,7 +21,7 @@ import {
   type RequestIdentity,
 } from "../node/mod.ts";
 import { hasJobIds, recordKey } from "./formats/job_keys.ts";
-import { versionNever } from "../wire/times.ts";
+import { versionNever } from "../formats/times.ts";
 import { readItem } from "./acknowledgement.ts";
 import { colocate, type Colocation, scattered, shiftsOf } from "./colocation.ts";
 import {

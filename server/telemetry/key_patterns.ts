@@ -6,7 +6,7 @@
  * @module
  */
 import { type KeyRange, prefixRange } from "../node/mod.ts";
-import { databaseOf } from "../wire/tuples.js";
+import { databaseOf } from "../formats/tuples.js";
 
 const segmentCountMax = 4;
 const nameCountMax = 2;

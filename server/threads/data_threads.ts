@@ -23,7 +23,7 @@ import type { Logger } from "../../storage/env/mod.ts";
 import { type ClusterSetup, threadAddress } from "../config/cluster_settings.ts";
 import { ConfigError, type ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
-import type { DataThread } from "../http/context.ts";
+import type { DataThread } from "../requests/context/context.ts";
 import {
   closePort,
   errorOf,
@@ -31,7 +31,7 @@ import {
   Port,
   type PortEnd,
   portEnds,
-} from "../channels/port.ts";
+} from "../transport/thread_channels/port.ts";
 import { isSetting } from "../config/settings.ts";
 
 /** The first message to a thread. Each later one is its end of a port to a front. */

@@ -17,8 +17,8 @@ import { readArchives } from "../config/archive_settings.ts";
 import { ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
 import { type ThreadOpening, threadSettings, type ThreadStart } from "./data_threads.ts";
-import { serveMachine } from "../http/machine.ts";
-import { plainError, Port, type PortEnd } from "../channels/port.ts";
+import { serveMachine } from "../requests/context/machine.ts";
+import { plainError, Port, type PortEnd } from "../transport/thread_channels/port.ts";
 
 const scope = globalThis as unknown as Pick<Worker, "onmessage" | "postMessage">;
 const closing = new AbortController();

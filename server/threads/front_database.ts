@@ -45,12 +45,18 @@ import {
   type Watch,
   type WatchRequest,
 } from "../node/mod.ts";
-import { isSecondary } from "../wire/roles.ts";
+import { isSecondary } from "../formats/roles.ts";
 import { type Clock, invariant } from "../../storage/env/mod.ts";
-import type { WorkerDatabase } from "../http/context.ts";
-import { readData, writeData } from "../channels/data_codec.ts";
+import type { WorkerDatabase } from "../requests/context/context.ts";
+import { readData, writeData } from "../transport/thread_channels/data_codec.ts";
 import { FrontWatches } from "./front_watches.ts";
-import { asRead, errorOf, type PlainError, plainError, type Port } from "../channels/port.ts";
+import {
+  asRead,
+  errorOf,
+  type PlainError,
+  plainError,
+  type Port,
+} from "../transport/thread_channels/port.ts";
 import {
   type DatabaseState,
   type DatabaseTime,

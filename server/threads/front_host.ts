@@ -16,18 +16,18 @@ import {
   type TimeScale,
 } from "../node/mod.ts";
 import { type Logger, withTimeLimit } from "../../storage/env/mod.ts";
-import type { Audit } from "../pipeline/audit.ts";
-import type { QuotaUse } from "../access/quotas.ts";
-import type { AppConfig } from "../http/context.ts";
-import type { Handler } from "../middleware/page_access.ts";
-import type { FrontsView, RequestServer } from "../pipeline/request_server.ts";
-import type { Figures } from "../pipeline/serve.ts";
+import type { Audit } from "../requests/pipeline/audit.ts";
+import type { QuotaUse } from "../requests/access/quotas.ts";
+import type { AppConfig } from "../requests/context/context.ts";
+import type { Handler } from "../requests/exchange/page_access.ts";
+import type { FrontsView, RequestServer } from "../requests/pipeline/request_server.ts";
+import type { Figures } from "../requests/pipeline/serve.ts";
 import type { HotNames } from "../telemetry/hot_keys.ts";
 import type { ThreadView } from "../telemetry/advice.ts";
 import type { ThreadLoad } from "../telemetry/thread_meter.ts";
-import type { Commons } from "../http/commons.ts";
+import type { Commons } from "../requests/context/commons.ts";
 import { answerRequests } from "./front_requests.ts";
-import type { Port } from "../channels/port.ts";
+import type { Port } from "../transport/thread_channels/port.ts";
 import type { ServedDatabase } from "./served_database.ts";
 import type { AccessToken } from "../config/credentials.ts";
 import { storedOptions } from "../config/readers.ts";

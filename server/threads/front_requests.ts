@@ -9,12 +9,12 @@
  *
  * @module
  */
-import { isWholeAnswer } from "../forwarding/passed_requests.ts";
-import type { Connection } from "../middleware/exchange.ts";
-import type { Handler } from "../middleware/page_access.ts";
-import { type Original, originals } from "../middleware/shared_body.ts";
-import { asUrgent, type Port } from "../channels/port.ts";
-import { type UnframedBody, unframedBodyOf } from "../wire/unframed_body.ts";
+import { isWholeAnswer } from "../requests/forwarding/passed_requests.ts";
+import type { Connection } from "../requests/exchange/exchange.ts";
+import type { Handler } from "../requests/exchange/page_access.ts";
+import { type Original, originals } from "../requests/exchange/shared_body.ts";
+import { asUrgent, type Port } from "../transport/thread_channels/port.ts";
+import { type UnframedBody, unframedBodyOf } from "../formats/unframed_body.ts";
 
 type Bytes = Uint8Array<ArrayBuffer>;
 

@@ -3,10 +3,16 @@
  *
  * @module
  */
-import { asUrgent, closePort, Port, type PortEnd, portEnds } from "../channels/port.ts";
-import type { ListenerTls } from "../http/api_listener.ts";
-import { setNoDelay } from "../http/no_delay.ts";
-import type { DrainLimits } from "../http/shared_listener.ts";
+import {
+  asUrgent,
+  closePort,
+  Port,
+  type PortEnd,
+  portEnds,
+} from "../transport/thread_channels/port.ts";
+import type { ListenerTls } from "../transport/http_listener/api_listener.ts";
+import { setNoDelay } from "../transport/http_listener/no_delay.ts";
+import type { DrainLimits } from "../transport/http_listener/shared_listener.ts";
 import { protocolVersionMax } from "../node/mod.ts";
 import type { FrontHost } from "./front_host.ts";
 import type { FrontReport, FrontStart } from "./front_worker.ts";

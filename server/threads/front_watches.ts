@@ -29,8 +29,8 @@ import {
   type WatchRequest,
 } from "../node/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
-import { writeData } from "../channels/data_codec.ts";
-import { asRead, type Port } from "../channels/port.ts";
+import { writeData } from "../transport/thread_channels/data_codec.ts";
+import { asRead, type Port } from "../transport/thread_channels/port.ts";
 import { nextCode, readReport, Recent, sizeOf, type WatchReport } from "./served_watches.ts";
 
 /** Bounds of the queues of a front. */

@@ -6,18 +6,18 @@
  * @module
  */
 import { garbageChecks, onBrokenInvariant, ServingClock } from "../../storage/env/mod.ts";
-import { garbageBound, garbageLimits, withReserved } from "../admission/garbage_bound.ts";
-import { heapRelease } from "../admission/heap_release.ts";
+import { garbageBound, garbageLimits, withReserved } from "../requests/admission/garbage_bound.ts";
+import { heapRelease } from "../requests/admission/heap_release.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
-import type { ListenerTls } from "../http/api_listener.ts";
-import { type DrainLimits, SharedListener } from "../http/shared_listener.ts";
-import { keepEventSources } from "../middleware/event_source.ts";
+import type { ListenerTls } from "../transport/http_listener/api_listener.ts";
+import { type DrainLimits, SharedListener } from "../transport/http_listener/shared_listener.ts";
+import { keepEventSources } from "../requests/exchange/event_source.ts";
 import { protocolVersionMax } from "../node/mod.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
 import { Front } from "./front.ts";
 import type { FrontSetup } from "./front_host.ts";
 import { type ThreadSample, threadSampler } from "./worker_demand.ts";
-import { Port, type PortEnd } from "../channels/port.ts";
+import { Port, type PortEnd } from "../transport/thread_channels/port.ts";
 
 /** The one message to the thread. */
 export interface FrontStart {

@@ -2,7 +2,7 @@
  * The listener of a node that may use HTTP workers ("fronts"), which share the port of the API with the main thread.
  *
  * The main thread serves until `worker_demand.ts` wants workers. On each beat, this class then moves towards that
- * decision: it starts the workers and drains the main thread, or the reverse (`http/shared_listener.ts`). A thread
+ * decision: it starts the workers and drains the main thread, or the reverse (`transport/http_listener/shared_listener.ts`). A thread
  * drains only while another accepts, so the port is never closed, nor left to another program.
  *
  * A worker that fails is started again, after a pause if it has not lived long. The runtime cannot end a thread that
@@ -13,11 +13,11 @@
  * @module
  */
 import { hasRoomForThread, type JobState, mayConnect } from "../../storage/env/mod.ts";
-import type { PortEnd } from "../channels/port.ts";
+import type { PortEnd } from "../transport/thread_channels/port.ts";
 import { workerBytes } from "../config/memory_plan.ts";
-import type { ApiListenerOptions, ListenerTls } from "../http/api_listener.ts";
-import { SharedListener } from "../http/shared_listener.ts";
-import type { RequestServer } from "../pipeline/request_server.ts";
+import type { ApiListenerOptions, ListenerTls } from "../transport/http_listener/api_listener.ts";
+import { SharedListener } from "../transport/http_listener/shared_listener.ts";
+import type { RequestServer } from "../requests/pipeline/request_server.ts";
 import type { FrontHost } from "./front_host.ts";
 import { FrontThread } from "./front_thread.ts";
 import { demandLimits, type ThreadSample, threadSampler, WorkerDemand } from "./worker_demand.ts";

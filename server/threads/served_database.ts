@@ -36,8 +36,14 @@ import {
   noteRequest,
   PeriodicTask,
 } from "../../storage/env/mod.ts";
-import { readData, writeData } from "../channels/data_codec.ts";
-import { errorOf, hotCodeMin, type PlainError, plainError, type Port } from "../channels/port.ts";
+import { readData, writeData } from "../transport/thread_channels/data_codec.ts";
+import {
+  errorOf,
+  hotCodeMin,
+  type PlainError,
+  plainError,
+  type Port,
+} from "../transport/thread_channels/port.ts";
 import { type HeldVersion, serveHolds, serveWatches, writeValue } from "./served_watches.ts";
 
 /** Codes of the hot calls. */

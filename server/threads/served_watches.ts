@@ -22,8 +22,8 @@ import {
   type WatchRequest,
 } from "../node/mod.ts";
 import { type ByteReader, type ByteWriter, invariant } from "../../storage/env/mod.ts";
-import { readData, writeData } from "../channels/data_codec.ts";
-import type { Port } from "../channels/port.ts";
+import { readData, writeData } from "../transport/thread_channels/data_codec.ts";
+import type { Port } from "../transport/thread_channels/port.ts";
 import { withLease } from "../node/mod.ts";
 
 /** Code of the hot call for the next batch of a watch. */

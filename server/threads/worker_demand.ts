@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { DrainLimits, Traffic } from "../http/shared_listener.ts";
+import type { DrainLimits, Traffic } from "../transport/http_listener/shared_listener.ts";
 import { fullRatio } from "../telemetry/advice.ts";
 
 /** The thresholds and times by which workers start and stop. */

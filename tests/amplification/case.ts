@@ -4,7 +4,7 @@
  * @module
  */
 import { settingDefault } from "../../server/config/settings.ts";
-import type { RouteDescription } from "../../server/middleware/route.ts";
+import type { RouteDescription } from "../../server/requests/exchange/route.ts";
 import type { GeneratedRequest } from "../server/every_route/vocabulary.ts";
 import type { Dataset } from "./datasets.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 import { hash } from "node:crypto";
-import { etcdHandler } from "../../server/etcd/service.ts";
-import type { RouteDescription } from "../../server/middleware/route.ts";
+import { etcdHandler } from "../../server/api/etcd/service.ts";
+import type { RouteDescription } from "../../server/requests/exchange/route.ts";
 import type { GeneratedRequest } from "../server/every_route/vocabulary.ts";
 import { harness } from "../support/server/harness.ts";
 import type { Case, Known, Variant } from "./case.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { textKey } from "../server/kv_connect/kv_client.ts";
+import { textKey } from "../server/api/kv_connect/kv_client.ts";
 
 /** Keys of one shape under one prefix. Every value has the field `n`. */
 export interface Dataset {

@@ -7,8 +7,8 @@
  */
 import { ok } from "node:assert/strict";
 import { type DescField, type DescMessage, ScalarType } from "npm:@bufbuild/protobuf@2.17.0";
-import { schemaOf } from "../../server/etcd/messages.ts";
-import type { RouteDescription } from "../../server/middleware/route.ts";
+import { schemaOf } from "../../server/api/etcd/messages.ts";
+import type { RouteDescription } from "../../server/requests/exchange/route.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { rootToken } from "../conformance/caller.ts";
 import {

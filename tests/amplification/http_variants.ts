@@ -8,11 +8,11 @@
  */
 import { ok } from "node:assert/strict";
 import { memoryPlan } from "../../server/config/memory_plan.ts";
-import type { RouteDescription } from "../../server/middleware/route.ts";
-import { examples } from "../../server/openapi/examples.ts";
-import { parametersOf } from "../../server/openapi/parameters.ts";
-import { mediaTypes } from "../../server/wire/forms.ts";
-import { transactionSizeBytesMax } from "../../server/wire/limits.ts";
+import type { RouteDescription } from "../../server/requests/exchange/route.ts";
+import { examples } from "../../server/api/openapi/examples.ts";
+import { parametersOf } from "../../server/api/openapi/parameters.ts";
+import { mediaTypes } from "../../server/formats/forms.ts";
+import { transactionSizeBytesMax } from "../../server/formats/limits.ts";
 import type { Schema } from "../fuzz/differential/declarations.ts";
 import { type Fields, isComposite, requestOf } from "../fuzz/differential/step.ts";
 import type { GeneratedRequest } from "../server/every_route/vocabulary.ts";

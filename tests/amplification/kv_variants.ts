@@ -5,10 +5,10 @@
  */
 import { ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import type { RouteDescription } from "../../server/middleware/route.ts";
-import { MutationType, ValueEncoding } from "../../server/wire/kv_messages.ts";
+import type { RouteDescription } from "../../server/requests/exchange/route.ts";
+import { MutationType, ValueEncoding } from "../../server/formats/kv_messages.ts";
 import type { GeneratedRequest } from "../server/every_route/vocabulary.ts";
-import { message, textKey } from "../server/kv_connect/kv_client.ts";
+import { message, textKey } from "../server/api/kv_connect/kv_client.ts";
 import { type Draft, listOf, valueOf, type Variant } from "./case.ts";
 
 type Message = Uint8Array<ArrayBuffer>;

@@ -6,7 +6,7 @@
 import { buildApp } from "../../server/app.ts";
 import { nodeOptions } from "../../server/assembly/node_options.ts";
 import { readConfig } from "../../server/mod.ts";
-import { SimPort } from "../server/etcd/sim_port.ts";
+import { SimPort } from "../server/api/etcd/sim_port.ts";
 import type { GeneratedRequest } from "../server/every_route/vocabulary.ts";
 import { foundersOf, SimMember, type SimWorld } from "../sharding/cluster/sim_members.ts";
 import { memoryLimitBytes } from "./case.ts";

@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { framed, frameHeadSizeBytes, frameSizeOf } from "../../server/etcd/call.ts";
-import { Grpc } from "../../server/etcd/errors.ts";
-import { decodeMessage, encodeMessage, messageJson } from "../../server/etcd/messages.ts";
-import { compareFields, CompareResult, type KeyValue } from "../../server/etcd/requests.ts";
+import { framed, frameHeadSizeBytes, frameSizeOf } from "../../server/api/etcd/call.ts";
+import { Grpc } from "../../server/api/etcd/errors.ts";
+import { decodeMessage, encodeMessage, messageJson } from "../../server/api/etcd/messages.ts";
+import { compareFields, CompareResult, type KeyValue } from "../../server/api/etcd/requests.ts";
 import {
   anyRegister,
   type ChaosNotes,

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { BackupsView } from "../../server/archive/backups_view.ts";
+import type { BackupsView } from "../../server/api/archive_tasks/backups_view.ts";
 import type { Random } from "../../storage/env/mod.ts";
 import { runCommand } from "../support/command_process.ts";
 import { type Lists, whyNotSerializable } from "../sim/shards/list_append.ts";

@@ -6,8 +6,8 @@
  */
 import { equal, ok } from "node:assert/strict";
 import { createServer, readConfig } from "../../mod.ts";
-import type { PastView } from "../../server/archive/backups_view.ts";
-import { timeText } from "../../server/wire/times.ts";
+import type { PastView } from "../../server/api/archive_tasks/backups_view.ts";
+import { timeText } from "../../server/formats/times.ts";
 import { type Random, silentLogger } from "../../storage/env/mod.ts";
 import { runCommand } from "../support/command_process.ts";
 import { ask, type ChaosStage, type Moment, sleep, transientPrefix } from "./chaos_clients.ts";

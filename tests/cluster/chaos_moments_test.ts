@@ -1,5 +1,5 @@
 import { deepEqual } from "node:assert/strict";
-import { timeText, versionstampText } from "../../server/wire/times.ts";
+import { timeText, versionstampText } from "../../server/formats/times.ts";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import { drawMoments } from "./chaos_moments.ts";
 

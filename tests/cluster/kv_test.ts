@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { openKv } from "../server/kv_connect/kv_client.ts";
+import { openKv } from "../server/api/kv_connect/kv_client.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 
 Deno.test("Deno.openKv() commits through a follower, each time once, while the leader is killed", async () => {

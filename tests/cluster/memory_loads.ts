@@ -7,11 +7,11 @@ import { ok } from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expansions, memoryPlan } from "../../server/config/memory_plan.ts";
-import { framed, frameSizeOf } from "../../server/etcd/call.ts";
-import { encodeMessage } from "../../server/etcd/messages.ts";
-import { batchSizeBytesMax, pageSizeBytesMax } from "../../server/wire/limits.ts";
+import { framed, frameSizeOf } from "../../server/api/etcd/call.ts";
+import { encodeMessage } from "../../server/api/etcd/messages.ts";
+import { batchSizeBytesMax, pageSizeBytesMax } from "../../server/formats/limits.ts";
 import type { NodeProcess } from "./node_process.ts";
-import { message } from "../server/kv_connect/kv_client.ts";
+import { message } from "../server/api/kv_connect/kv_client.ts";
 import { parseDeliveryId, parseItemName } from "../../server/queues/formats/queue_item.ts";
 
 /** Concurrent requests of one kind. */

@@ -8,7 +8,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Server } from "../../server/mod.ts";
 import type { Json } from "../conformance/caller.ts";
-import { Gateway, prefix as spanOf } from "../server/etcd/gateway_client.ts";
+import { Gateway, prefix as spanOf } from "../server/api/etcd/gateway_client.ts";
 import { callerOf } from "./features.ts";
 
 /** One set, as its writer saw it. */

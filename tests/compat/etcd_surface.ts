@@ -4,13 +4,15 @@
  * @module
  */
 import { ScalarType } from "npm:@bufbuild/protobuf@2.17.0";
-import { registry } from "../../server/etcd/messages.ts";
+import { registry } from "../../server/api/etcd/messages.ts";
 import { readTree } from "../lint/tree.ts";
 import { withNode } from "../server/cli/harness.ts";
 
 /** Returns its routes, the fields of its messages, and the error texts that clients compare. */
 export async function etcdEntries(): Promise<string[]> {
-  const source = [...readTree(new URL("../../server/etcd/", import.meta.url)).values()].join("\n");
+  const source = [...readTree(new URL("../../server/api/etcd/", import.meta.url)).values()].join(
+    "\n",
+  );
   const errors = source.matchAll(/Grpc\.(\w+),\s*"((?:etcdserver|mutex|election): [^"]+)"/g);
   return [
     ...await routeEntries(source),

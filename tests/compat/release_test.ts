@@ -5,7 +5,7 @@
  */
 import { equal, match, ok, rejects } from "node:assert/strict";
 import { restoreFolder } from "../../server/node/lifecycle.ts";
-import { openStore } from "../../server/archive/open_store.ts";
+import { openStore } from "../../server/object_stores/open_store.ts";
 import { findMoment } from "../../server/cli/backup/archive_moment.ts";
 import { readKeyRing } from "../../server/config/key_file.ts";
 import { DenoDisk, SeededRandom, silentLogger } from "../../storage/env/mod.ts";

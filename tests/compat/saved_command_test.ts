@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import { until, untilHolds } from "../cluster/cluster_life.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
-import { Gateway } from "../server/etcd/gateway_client.ts";
+import { Gateway } from "../server/api/etcd/gateway_client.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { ServerProcess } from "../support/server_process.ts";
 import { withFolder } from "../support/temporary_folder.ts";

@@ -13,7 +13,7 @@ import type { Command } from "commander";
 import manifest from "../../deno.json" with { type: "json" };
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
-import { problemKinds } from "../../server/wire/errors.ts";
+import { problemKinds } from "../../server/formats/errors.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
 import { harness } from "../support/server/harness.ts";
 import { readTree } from "../lint/tree.ts";

@@ -6,8 +6,8 @@
 import { serialize } from "node:v8";
 import type { Client } from "../../client/mod.ts";
 import type { Mutation } from "../../server/node/mod.ts";
-import { MutationType, ValueEncoding } from "../../server/wire/kv_messages.ts";
-import { message } from "../server/kv_connect/kv_client.ts";
+import { MutationType, ValueEncoding } from "../../server/formats/kv_messages.ts";
+import { message } from "../server/api/kv_connect/kv_client.ts";
 import { Caller, escaped } from "./caller.ts";
 import { type NotApplicable, notApplicable } from "./cells.ts";
 import { type Fixture, newTtl, u64Bytes } from "./fixture.ts";

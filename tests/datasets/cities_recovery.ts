@@ -9,7 +9,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { parseVersionstamp, versionstampText } from "../../server/wire/times.ts";
+import { parseVersionstamp, versionstampText } from "../../server/formats/times.ts";
 import { runCommand } from "../support/command_process.ts";
 import { ServerProcess } from "../support/server_process.ts";
 import { Api, inPieces, setOperation } from "./api.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { parseExactJson } from "../../server/wire/exact_json.ts";
+import { parseExactJson } from "../../server/formats/exact_json.ts";
 import { isInstalled } from "../bench/peers.ts";
 import { startPostgres } from "../bench/postgres.ts";
 import { areProgramsRequired, untilPasses } from "../support/installed_programs.ts";

@@ -6,7 +6,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import axe from "npm:axe-core@4.14.2/axe.min.js" with { type: "text" };
 import type { Page } from "npm:playwright-core@1.66.1";
-import { placeNames } from "../../server/dashboard/core/place.js";
+import { placeNames } from "../../server/api/dashboard/core/place.js";
 import { barriers, launchChromium } from "../support/chromium.ts";
 import { put } from "../cluster/cluster_life.ts";
 import { runCommand } from "../support/command_process.ts";

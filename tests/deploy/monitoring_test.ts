@@ -6,7 +6,7 @@
 import { deepEqual, doesNotMatch, match, ok } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { backgroundJobs } from "../../server/node/mod.ts";
-import { healthRoutes } from "../../server/routes/monitoring/health.ts";
+import { healthRoutes } from "../../server/api/routes/monitoring/health.ts";
 import { metricLabels } from "../../server/telemetry/metric_catalog.ts";
 import { metricsText } from "../../server/telemetry/metrics.ts";
 import { alertRules, clusterLabels } from "../docs/problem_reference.ts";

@@ -10,7 +10,7 @@ import { type ConfigField, environmentNameOf, flagOf } from "../../server/config
 import { configFields, configGroups } from "../../server/config/fields.ts";
 import { eventKinds } from "../../server/telemetry/event_kinds.ts";
 import { metricCatalog, metricLabels } from "../../server/telemetry/metric_catalog.ts";
-import { type ProblemKind, problemKinds } from "../../server/wire/errors.ts";
+import { type ProblemKind, problemKinds } from "../../server/formats/errors.ts";
 import { metricSections } from "./metric_sections.ts";
 import { alertRulesText, problemsPage, rulesFile } from "./problem_reference.ts";
 import { program } from "../server/cli/loaded_program.ts";
@@ -24,7 +24,7 @@ export function referencePages(): Readonly<Record<string, string>> {
     "commands.md": page("Commands", "server/cli/", commands()),
     "settings.md": page("Settings", "server/config/fields.ts", settings()),
     "metrics.md": page("Metrics and events", "server/telemetry/", metrics()),
-    "errors.md": page("Errors", "server/wire/errors.ts", errors()),
+    "errors.md": page("Errors", "server/formats/errors.ts", errors()),
     "problems.md": problemsPage(),
   };
 }

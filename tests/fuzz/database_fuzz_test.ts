@@ -17,7 +17,7 @@ import type {
 } from "../../sharding/shard/api/database.ts";
 import type { TableOptions } from "../../storage/model/options.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
-import type { WorkerDatabase } from "../../server/http/context.ts";
+import type { WorkerDatabase } from "../../server/requests/context/context.ts";
 import { type SimFront, simFront } from "../server/threads/sim_front.ts";
 import { crashed } from "../sim/disk/disk_damage.ts";
 import { DiskImage } from "../sim/disk/disk_image.ts";

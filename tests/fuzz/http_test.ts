@@ -8,8 +8,8 @@
  */
 import { equal, ok } from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { appConfig } from "../../server/http/context.ts";
-import { packMessage } from "../../server/wire/message_pack.ts";
+import { appConfig } from "../../server/requests/context/context.ts";
+import { packMessage } from "../../server/formats/message_pack.ts";
 import { openScratch } from "../../server/node/mod.ts";
 import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { application } from "../support/server/application.ts";

@@ -5,10 +5,10 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { appConfig } from "../../server/http/context.ts";
+import { appConfig } from "../../server/requests/context/context.ts";
 import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { application } from "../support/server/application.ts";
-import { message, textKey, withKv } from "../server/kv_connect/kv_client.ts";
+import { message, textKey, withKv } from "../server/api/kv_connect/kv_client.ts";
 import { idleNode } from "../support/server/harness.ts";
 import { withNode } from "../support/server/real_node.ts";
 import { isLongRun, numbersTo, withShare } from "../support/share.ts";

@@ -8,7 +8,7 @@ import { relative } from "node:path";
 /** The server is listed by its subfolders as well. */
 const folderPatterns: readonly RegExp[] = [
   /^(client|consensus|server|sharding|storage)(?=\/)/,
-  /^server\/\w+(?=\/)/,
+  /^server\/(?:(?:api|requests|transport)\/)?\w+(?=\/)/,
 ];
 
 /** Returns a Markdown table of the branches and lines that ran. @param root The project's directory. */

@@ -6,21 +6,21 @@
  */
 import type { Client } from "../../client/mod.ts";
 import type { Unread } from "../../server/config/readers.ts";
-import type { None } from "../../server/wire/type_checks.ts";
+import type { None } from "../../server/formats/type_checks.ts";
 import type { Unreported } from "../../server/telemetry/request_counts.ts";
-import { route, type WorkerRoute, workerRoute } from "../../server/middleware/route.ts";
-import { traits } from "../../server/middleware/route_traits.ts";
-import { type deleted, listSchema, objectSchema, written } from "../../server/wire/schemas.ts";
-import type { Exchange } from "../../server/middleware/exchange.ts";
-import type { TypeOf } from "../../server/wire/schema_types.ts";
-import type { JsonSchema } from "../../server/wire/fields.ts";
-import { jsonAnswer, packedAnswer } from "../../server/middleware/large_messages.ts";
+import { route, type WorkerRoute, workerRoute } from "../../server/requests/exchange/route.ts";
+import { traits } from "../../server/requests/exchange/route_traits.ts";
+import { type deleted, listSchema, objectSchema, written } from "../../server/formats/schemas.ts";
+import type { Exchange } from "../../server/requests/exchange/exchange.ts";
+import type { TypeOf } from "../../server/formats/schema_types.ts";
+import type { JsonSchema } from "../../server/formats/fields.ts";
+import { jsonAnswer, packedAnswer } from "../../server/requests/exchange/large_messages.ts";
 import {
   answerItem,
   answerItems,
   itemProperties,
   type ShownItem,
-} from "../../server/routes/queues/queue_requests.ts";
+} from "../../server/api/routes/queues/queue_requests.ts";
 import { segment } from "../../server/cli/support/api_paths.ts";
 import type { ServerCalls } from "../../server/cli/support/server_calls.ts";
 import { withQuery } from "../../server/cli/support/key_argument.ts";

@@ -130,19 +130,19 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
   {
     name: "an import of the HTTP layer by the node",
     path: "server/backup/archiving/archiver.ts",
-    source: 'export type { Route } from "../middleware/route.ts";',
+    source: 'export type { Route } from "../../requests/exchange/route.ts";',
     want: ["ankylo/layers"],
   },
   ...[
-    ["http", "access/rights.ts"],
-    ["access", "middleware/exchange.ts"],
-    ["middleware", "forwarding/proxy.ts"],
-    ["forwarding", "pipeline/serve.ts"],
-    ["pipeline", "openapi/document.ts"],
+    ["requests/context", "requests/access/rights.ts"],
+    ["requests/access", "requests/exchange/exchange.ts"],
+    ["requests/exchange", "requests/forwarding/proxy.ts"],
+    ["requests/forwarding", "requests/pipeline/serve.ts"],
+    ["requests/pipeline", "api/openapi/document.ts"],
   ].map(([folder, target]) => ({
     name: `a type import of ${target} by server/${folder}`,
     path: `server/${folder}/work.ts`,
-    source: `export type { Part } from "../${target}";`,
+    source: `export type { Part } from "../../${target}";`,
     want: ["ankylo/layers"],
   })),
   {

@@ -20,12 +20,12 @@ export const branchingPaths: readonly string[] = [
   "sharding/shard/writes/batch.ts",
   "sharding/shard/writes/batch_weights.ts",
   // The HTTP parser.
-  "server/routes/keys/mutations.ts",
+  "server/api/routes/keys/mutations.ts",
 ];
 
 const serverPath = /^(server|sharding|storage|consensus)\//;
 /** The CLI and the dashboard are HTTP clients. The listed shard layers cannot import mutations, and have other `op`s. */
-const exemptPath = /^server\/(cli|dashboard)\/|^sharding\/shard\/(model|patches|conflicts)\//;
+const exemptPath = /^server\/(cli|api\/dashboard)\/|^sharding\/shard\/(model|patches|conflicts)\//;
 
 const tableText = Deno.readTextFileSync(new URL(`../../${tablePath}`, import.meta.url));
 const rowsText = tableText.match(/^const mutationTraits\b[^]*?^\};/m)?.[0] ?? "";

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { branchingPaths, strayMutationBranches } from "./mutation_rules.ts";
 
-const path = "server/access/example.ts";
+const path = "server/requests/access/example.ts";
 const countIn = (source: string, at = path): number =>
   strayMutationBranches(new Map([[at, source]]), []).length;
 

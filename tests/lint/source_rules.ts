@@ -97,7 +97,7 @@ export function droppedPromises(facts: readonly SourceFacts[]): string[] {
 /** Finds responses that a route builds without its exchange, which checks them against the schema. */
 export function uncheckedResponses(tree: Tree): string[] {
   return sourcePaths(tree).filter((path) =>
-    path.startsWith("server/routes/") &&
+    path.startsWith("server/api/routes/") &&
     /\b(new Response|Response\.json)\(/.test(tree.get(path) ?? "")
   ).map((path) => `${path}: respond with exchange.answerObject()`);
 }

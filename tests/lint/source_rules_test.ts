@@ -103,8 +103,8 @@ Deno.test("unusedPackages() finds an entry of the import map that no file uses",
 });
 
 Deno.test("uncheckedResponses() finds a route that builds its own response", () => {
-  const paths = ["server/routes/a.ts", "server/middleware/b.ts"];
+  const paths = ["server/api/routes/a.ts", "server/requests/exchange/b.ts"];
   deepEqual(uncheckedResponses(new Map(paths.map((path) => [path, "Response.json({});"]))), [
-    "server/routes/a.ts: respond with exchange.answerObject()",
+    "server/api/routes/a.ts: respond with exchange.answerObject()",
   ]);
 });

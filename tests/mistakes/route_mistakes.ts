@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { RouteDescription } from "../../server/middleware/route.ts";
-import type { Example } from "../../server/openapi/example_parts.ts";
+import type { RouteDescription } from "../../server/requests/exchange/route.ts";
+import type { Example } from "../../server/api/openapi/example_parts.ts";
 import type { Json } from "../conformance/caller.ts";
 
 /** A request. `text` replaces the serialized body. */

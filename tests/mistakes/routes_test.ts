@@ -5,8 +5,8 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { RouteDescription } from "../../server/middleware/route.ts";
-import { examples } from "../../server/openapi/examples.ts";
+import type { RouteDescription } from "../../server/requests/exchange/route.ts";
+import { examples } from "../../server/api/openapi/examples.ts";
 import { type Json, rootToken, until } from "../conformance/caller.ts";
 import { Nodes } from "../conformance/nodes.ts";
 import { harness } from "../support/server/harness.ts";

@@ -5,14 +5,14 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const queue = ["tests/server/routes/queues/queue_test.ts"];
-const line = ["tests/server/routes/queues/queue_line_test.ts"];
+const queue = ["tests/server/api/routes/queues/queue_test.ts"];
+const line = ["tests/server/api/routes/queues/queue_line_test.ts"];
 
 /** The table. */
 export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a linked site accepts another site's versionstamp as a session",
-    file: "server/wire/sessions.ts",
+    file: "server/formats/sessions.ts",
     find: "version <= (site.untaggedUpTo ?? Infinity)",
     replace: "version >= 0",
     tests: ["tests/server/links/sessions_test.ts"],
@@ -26,52 +26,52 @@ export const apiBugs: readonly PlantedBug[] = [
   },
   {
     name: "a list of folders leaps over the key behind a folder",
-    file: "server/routes/keys/folders.ts",
+    file: "server/api/routes/keys/folders.ts",
     find: ": folder.end;",
     replace: ": `${folder.end}\\0`;",
-    tests: ["tests/server/routes/keys/folders_test.ts"],
+    tests: ["tests/server/api/routes/keys/folders_test.ts"],
   },
   {
     name: "a browser without a token gets a problem in place of the form for one",
-    file: "server/routes/monitoring/dashboard.ts",
+    file: "server/api/routes/monitoring/dashboard.ts",
     find: 'problem.code === "unauthorized" && isBrowser(exchange)',
     replace: 'problem.code === "forbidden" && isBrowser(exchange)',
-    tests: ["tests/server/routes/monitoring/dashboard_test.ts"],
+    tests: ["tests/server/api/routes/monitoring/dashboard_test.ts"],
   },
   {
     name: "a delete with a limit that is repeated says that nothing is left",
-    file: "server/routes/keys/range.ts",
+    file: "server/api/routes/keys/range.ts",
     find: "hasMore || await hasKeys(exchange, readRange(query))",
     replace: "hasMore",
-    tests: ["tests/server/routes/keys/range_test.ts"],
+    tests: ["tests/server/api/routes/keys/range_test.ts"],
   },
   {
     name: "a client that was cut while it read the state goes on without the rest",
-    file: "server/routes/keys/watch_stream.ts",
+    file: "server/api/routes/keys/watch_stream.ts",
     find: 'this.#state === undefined ? progressText(this.#sentVersion, this.#tag) : ""',
     replace: "progressText(this.#sentVersion, this.#tag)",
-    tests: ["tests/server/routes/keys/watch_test.ts"],
+    tests: ["tests/server/api/routes/keys/watch_test.ts"],
   },
   {
     name: "a read that waits misses that its key has gone",
-    file: "server/routes/keys/key_wait.ts",
+    file: "server/api/routes/keys/key_wait.ts",
     find: "? await hadValue(exchange, key, after)",
     replace: "? false",
-    tests: ["tests/server/routes/keys/key_wait_test.ts"],
+    tests: ["tests/server/api/routes/keys/key_wait_test.ts"],
   },
   {
     name: "reads that wait keep others out",
-    file: "server/middleware/request_resources.ts",
+    file: "server/requests/exchange/request_resources.ts",
     find: "this.#leave();\n    const fromMs",
     replace: "const fromMs",
-    tests: ["tests/server/routes/keys/key_wait_test.ts"],
+    tests: ["tests/server/api/routes/keys/key_wait_test.ts"],
   },
   {
     name: "admission counts the time of a slow upload as latency",
-    file: "server/pipeline/serve.ts",
+    file: "server/requests/pipeline/serve.ts",
     find: "exchange.resources.arrivalMs = undefined;",
     replace: "",
-    tests: ["tests/server/middleware/request_resources_test.ts"],
+    tests: ["tests/server/requests/exchange/request_resources_test.ts"],
   },
   {
     name: "a queue forgets items that were due before those that it has given away",
@@ -85,28 +85,28 @@ export const apiBugs: readonly PlantedBug[] = [
     file: "server/queues/transaction.ts",
     find: "head.length === 0 || isById",
     replace: "isById",
-    tests: ["tests/server/routes/queues/queue_enqueue_test.ts"],
+    tests: ["tests/server/api/routes/queues/queue_enqueue_test.ts"],
   },
   {
     name: "a lease overwrites another item with its new name",
     file: "server/queues/moves.ts",
     find: "{ key: newKey, version: null }",
     replace: "{ key, version }",
-    tests: ["tests/server/routes/queues/queue_moves_test.ts"],
+    tests: ["tests/server/api/routes/queues/queue_moves_test.ts"],
   },
   {
     name: "an exhausted item waits for another take",
     file: "server/queues/moves.ts",
     find: "if (hasMarker(target))",
     replace: "if (!hasMarker(target))",
-    tests: ["tests/server/routes/queues/queue_moves_test.ts"],
+    tests: ["tests/server/api/routes/queues/queue_moves_test.ts"],
   },
   {
     name: "a redrive takes a last attempt that an older release keeps among the dead",
     file: "server/queues/dead_letters.ts",
     find: "job.due <= dueMax",
     replace: "job.due > 0",
-    tests: ["tests/server/routes/queues/queue_jobs_test.ts"],
+    tests: ["tests/server/api/routes/queues/queue_jobs_test.ts"],
   },
   {
     name: "an item that fails comes again without a pause",
@@ -145,9 +145,9 @@ export const apiBugs: readonly PlantedBug[] = [
   },
   {
     name: "a node without a leader tells an old state as the present one",
-    file: "server/routes/keys/watch.ts",
+    file: "server/api/routes/keys/watch.ts",
     find: "if (hasState) await",
     replace: "if (false) await",
-    tests: ["tests/server/routes/keys/watch_test.ts"],
+    tests: ["tests/server/api/routes/keys/watch_test.ts"],
   },
 ];

@@ -189,17 +189,17 @@ export const archiveBugs: readonly PlantedBug[] = [
   },
   {
     name: "a past is deleted by the parameter that only chooses it",
-    file: "server/archive/archive_tasks.ts",
+    file: "server/api/archive_tasks/archive_tasks.ts",
     find: "const dropped = given.drop_past;",
     replace: "const dropped = given.drop_past ?? past;",
-    tests: ["tests/server/archive/archive_tasks_test.ts"],
+    tests: ["tests/server/api/archive_tasks/archive_tasks_test.ts"],
   },
   {
     name: "a restore point is made before anything can be restored",
-    file: "server/routes/admin/backups.ts",
+    file: "server/api/routes/admin/backups.ts",
     find: "?.isProtected !== true",
     replace: " === undefined",
-    tests: ["tests/server/routes/admin/backups_test.ts"],
+    tests: ["tests/server/api/routes/admin/backups_test.ts"],
   },
   {
     name: "a restore takes the data of a copy for that of the cluster",

@@ -5,55 +5,55 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const tests = ["tests/server/access/audit_test.ts"];
+const tests = ["tests/server/requests/access/audit_test.ts"];
 
 /** Every one of them. */
 export const auditBugs: readonly PlantedBug[] = [
   {
     name: "audit: each field of an order is written down",
-    file: "server/pipeline/audit_subject.ts",
+    file: "server/requests/pipeline/audit_subject.ts",
     find: "if (termNames.has(term)) about[term] = value;",
     replace: "about[term] = value;",
     tests,
   },
   {
     name: "audit: refusals cost no allowance",
-    file: "server/pipeline/audit.ts",
+    file: "server/requests/pipeline/audit.ts",
     find: "allowance.leftBytes -= line.length;",
     replace: "allowance.leftBytes -= 0;",
     tests,
   },
   {
     name: "audit: lines are not written again after a failed sync",
-    file: "server/access/audit_trail.ts",
+    file: "server/requests/access/audit_trail.ts",
     find: "      this.#writtenBytes = 0;",
     replace: "",
     tests,
   },
   {
     name: "audit: a torn line stays behind the next seal",
-    file: "server/access/audit_trail.ts",
+    file: "server/requests/access/audit_trail.ts",
     find: ".padEnd(tornBytes)",
     replace: "",
     tests,
   },
   {
     name: "audit: a seal need not follow the one before",
-    file: "server/access/audit_seals.ts",
+    file: "server/requests/access/audit_seals.ts",
     find: " || seal.after !== (last?.seal ?? seal.after)",
     replace: "",
     tests,
   },
   {
     name: "audit: a new seal covers up a trail that was written anew",
-    file: "server/access/audit_keeper.ts",
+    file: "server/requests/access/audit_keeper.ts",
     find: "!this.#trail.has(kept)",
     replace: "false",
     tests,
   },
   {
     name: "audit: a router does not learn the keys of a transaction",
-    file: "server/pipeline/audit.ts",
+    file: "server/requests/pipeline/audit.ts",
     find: "exchange.subject ?? subjectOf(",
     replace: "subjectOf(",
     tests: ["tests/server/cli/admin/audit_verb_test.ts"],

@@ -13,7 +13,7 @@ const closedLeases = ["tests/sim/cluster/leases/closed_lease_test.ts"];
 export const boundaryBugs: readonly PlantedBug[] = [
   {
     name: "boundary: an etcd compare of an empty range adds no range check",
-    file: "server/etcd/txn.ts",
+    file: "server/api/etcd/txn.ts",
     find: "this.checks.push({ range: span,",
     replace: "if (await this.#snapshot.count(span) > 0) this.checks.push({ range: span,",
     tests: etcdRaces,
@@ -21,7 +21,7 @@ export const boundaryBugs: readonly PlantedBug[] = [
   },
   {
     name: "boundary: an etcd progress report lies below events already sent",
-    file: "server/etcd/watch.ts",
+    file: "server/api/etcd/watch.ts",
     find: "Math.max(current, this.#sentRevision)",
     replace: "current",
     tests: etcdRaces,

@@ -7,7 +7,7 @@ import type { PlantedBug } from "./mutant_runner.ts";
 
 const commands = "sharding/shard/commands";
 const inShard = ["tests/sharding/shard/commands/range_check_test.ts"];
-const overHttp = ["tests/server/routes/keys/checks_test.ts"];
+const overHttp = ["tests/server/api/routes/keys/checks_test.ts"];
 const changes = {
   file: "sharding/shard/reads/range_changes.ts",
   tests: ["tests/sharding/router/checks_test.ts"],
@@ -83,10 +83,10 @@ export const checkBugs: readonly PlantedBug[] = [
   },
   {
     name: "checks: a range needs no permission",
-    file: "server/access/gate.ts",
+    file: "server/requests/access/gate.ts",
     find: 'rights.checkRange("read", check.range);',
     replace: "void check;",
-    tests: ["tests/server/access/gate_test.ts"],
+    tests: ["tests/server/requests/access/gate_test.ts"],
     filter: "one key outside",
   },
   {

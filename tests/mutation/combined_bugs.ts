@@ -62,7 +62,7 @@ const bugs: readonly CombinedBug[] = [
     file: "server/queues/dead_letters.ts",
     find: "parseItemName(id)?.due ?? Infinity",
     replace: "0",
-    tests: ["tests/server/routes/queues/queue_moves_test.ts"],
+    tests: ["tests/server/api/routes/queues/queue_moves_test.ts"],
     seeds: "queues",
   },
 ];

@@ -65,10 +65,10 @@ export const conflictsBugs: readonly PlantedBug[] = [
   },
   {
     name: "conflicts: a read that has waited does not tell of conflicts",
-    file: "server/routes/keys/key_wait.ts",
+    file: "server/api/routes/keys/key_wait.ts",
     find: "found.hasConflicts === undefined",
     replace: "found.hasConflicts !== true",
-    tests: ["tests/server/routes/keys/conflicts_test.ts"],
+    tests: ["tests/server/api/routes/keys/conflicts_test.ts"],
   },
   {
     name: "conflicts: a longer prefix takes keys from their home",

@@ -5,7 +5,7 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const tests = ["tests/server/access/cut_test.ts"];
+const tests = ["tests/server/requests/access/cut_test.ts"];
 
 /** Every one of them. */
 export const cutBugs: readonly PlantedBug[] = [
@@ -18,28 +18,28 @@ export const cutBugs: readonly PlantedBug[] = [
   },
   {
     name: "a cut answer does not say so",
-    file: "server/access/cut.ts",
+    file: "server/requests/access/cut.ts",
     find: "exchange.response.isCut = true;",
     replace: "",
     tests,
   },
   {
     name: "a forged cursor goes on before the keys of its token",
-    file: "server/access/cut.ts",
+    file: "server/requests/access/cut.ts",
     find: "database.scan(parts[0], options)",
     replace: "database.scan(range, options)",
     tests,
   },
   {
     name: "an order goes on behind a key that may not be read",
-    file: "server/routes/keys/range.ts",
+    file: "server/api/routes/keys/range.ts",
     find: ': rights.has("read", before.key);',
     replace: ": true;",
     tests,
   },
   {
     name: "a cursor ends the lease of another token",
-    file: "server/routes/keys/cursor_leases.ts",
+    file: "server/api/routes/keys/cursor_leases.ts",
     find: "lease.list.callerId === callerId",
     replace: "true",
     tests,
@@ -53,7 +53,7 @@ export const cutBugs: readonly PlantedBug[] = [
   },
   {
     name: "explain counts the partitions of others",
-    file: "server/routes/keys/query_plans.ts",
+    file: "server/api/routes/keys/query_plans.ts",
     find: "partitionings.filter(isOwn)",
     replace: "partitionings",
     tests,
@@ -74,7 +74,7 @@ export const cutBugs: readonly PlantedBug[] = [
   },
   {
     name: "Deno KV lists a range outside",
-    file: "server/kv_connect/snapshot_read.ts",
+    file: "server/api/kv_connect/snapshot_read.ts",
     find: 'else rights.checkRange("read", read);',
     replace: "",
     tests,

@@ -11,14 +11,14 @@ const tests = ["tests/server/threads/front_test.ts"];
 export const frontBugs: readonly PlantedBug[] = [
   {
     name: "a draining thread closes its listener during an upload",
-    file: "server/http/shared_listener.ts",
+    file: "server/transport/http_listener/shared_listener.ts",
     find: "this.#pendingCount === 0 && ",
     replace: "",
     tests: ["tests/server/threads/handover_test.ts"],
   },
   {
     name: "a draining thread closes its listener during a download",
-    file: "server/http/shared_listener.ts",
+    file: "server/transport/http_listener/shared_listener.ts",
     find: " && !this.#options.hasDownloads()",
     replace: "",
     tests: ["tests/server/threads/handover_test.ts"],
@@ -39,7 +39,7 @@ export const frontBugs: readonly PlantedBug[] = [
   },
   {
     name: "each front has a rate of its own",
-    file: "server/pipeline/serve.ts",
+    file: "server/requests/pipeline/serve.ts",
     find: "new Rates(clock, commons,",
     replace: "new Rates(clock, undefined,",
     tests,
@@ -53,7 +53,7 @@ export const frontBugs: readonly PlantedBug[] = [
   },
   {
     name: "a front tells its counts again and again",
-    file: "server/pipeline/serve.ts",
+    file: "server/requests/pipeline/serve.ts",
     find: "    this.recorder.meters.clear();\n",
     replace: "",
     tests,
@@ -70,6 +70,6 @@ export const frontBugs: readonly PlantedBug[] = [
     file: "server/threads/front_requests.ts",
     find: "sent.set(sharedAs, original);",
     replace: "await response.bytes(); sent.set(sharedAs, original);",
-    tests: ["tests/server/middleware/shared_body_test.ts"],
+    tests: ["tests/server/requests/exchange/shared_body_test.ts"],
   },
 ];

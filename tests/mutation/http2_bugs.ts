@@ -5,8 +5,8 @@
  */
 import type { Change, PlantedBug } from "./mutant_runner.ts";
 
-const connection = "server/http2/connection.ts";
-const stream = "server/http2/stream.ts";
+const connection = "server/transport/etcd_http2/connection.ts";
+const stream = "server/transport/etcd_http2/stream.ts";
 
 const changes: Record<string, Change> = {
   "data on a closed stream leaks the connection's window": {

@@ -10,8 +10,8 @@ const check = {
   tests: ["tests/sharding/shard/maintenance/check_test.ts"],
 };
 const routes = {
-  file: "server/routes/admin/indexes.ts",
-  tests: ["tests/server/routes/admin/indexes_test.ts"],
+  file: "server/api/routes/admin/indexes.ts",
+  tests: ["tests/server/api/routes/admin/indexes_test.ts"],
 };
 
 /** The table. */

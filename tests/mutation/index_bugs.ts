@@ -146,9 +146,9 @@ export const indexBugs: readonly PlantedBug[] = [
   },
   {
     name: "a smaller deletion gets the remembered refusal",
-    file: "server/routes/keys/range.ts",
+    file: "server/api/routes/keys/range.ts",
     find: "[...scope, String(limit)]",
     replace: "scope",
-    tests: ["tests/server/routes/admin/indexes_test.ts"],
+    tests: ["tests/server/api/routes/admin/indexes_test.ts"],
   },
 ];

@@ -43,7 +43,7 @@ export const keysBugs: readonly PlantedBug[] = [
     replace: "if (isWhole) {",
   },
   {
-    ...source("server/access/key_rotation"),
+    ...source("server/requests/access/key_rotation"),
     name: "encryption: a vacuum does not wait for the log",
     find: " && !hasOtherKeys(node)",
     replace: "",

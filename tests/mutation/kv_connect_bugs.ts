@@ -5,8 +5,8 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const file = "server/kv_connect/atomic_write.ts";
-const tests = ["tests/server/kv_connect/atomic_write_test.ts"];
+const file = "server/api/kv_connect/atomic_write.ts";
+const tests = ["tests/server/api/kv_connect/atomic_write_test.ts"];
 
 /** Every one of them. */
 export const kvConnectBugs: readonly PlantedBug[] = [
@@ -27,24 +27,24 @@ export const kvConnectBugs: readonly PlantedBug[] = [
   },
   {
     name: "a commit of Deno KV has no name on its way to a node with data",
-    file: "server/forwarding/proxy.ts",
+    file: "server/requests/forwarding/proxy.ts",
     find: '(traits.retry === "generated_key" ? crypto.randomUUID() : undefined)',
     replace: "undefined",
-    tests: ["tests/server/forwarding/proxy_test.ts"],
+    tests: ["tests/server/requests/forwarding/proxy_test.ts"],
   },
   {
     name: "Deno gives up because a node has too much to do",
-    file: "server/kv_connect/early_answer.ts",
+    file: "server/api/kv_connect/early_answer.ts",
     find: "status >= 500 || retryable ||",
     replace: "status >= 500 ||",
-    tests: ["tests/server/kv_connect/routes_test.ts"],
+    tests: ["tests/server/api/kv_connect/routes_test.ts"],
   },
   {
     name: "a list of Deno KV ends where keys of other clients begin",
-    file: "server/kv_connect/snapshot_read.ts",
+    file: "server/api/kv_connect/snapshot_read.ts",
     find: "if (!hasMore || found.length === limit) return found;",
     replace: "if (!hasMore || entries.length === wanted) return found;",
-    tests: ["tests/server/kv_connect/snapshot_read_test.ts"],
+    tests: ["tests/server/api/kv_connect/snapshot_read_test.ts"],
   },
   {
     name: "a stamped key in another shard has the version at which it was prepared",
@@ -62,16 +62,16 @@ export const kvConnectBugs: readonly PlantedBug[] = [
   },
   {
     name: "a refused attempt ends the doubt about a commit",
-    file: "server/kv_connect/atomic_write.ts",
+    file: "server/api/kv_connect/atomic_write.ts",
     find: "isInDoubt ||=",
     replace: "isInDoubt =",
-    tests: ["tests/server/kv_connect/atomic_write_test.ts"],
+    tests: ["tests/server/api/kv_connect/atomic_write_test.ts"],
   },
   {
     name: "an expiry counts by the clock of one node",
-    file: "server/kv_connect/atomic_write.ts",
+    file: "server/api/kv_connect/atomic_write.ts",
     find: "node.agreedMicros() ?? versionNow",
     replace: "exchange.context.clock.wallMicros()",
-    tests: ["tests/server/kv_connect/atomic_write_test.ts"],
+    tests: ["tests/server/api/kv_connect/atomic_write_test.ts"],
   },
 ];

@@ -6,8 +6,8 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const routes = {
-  file: "server/routes/admin/links.ts",
-  tests: ["tests/server/routes/admin/links_test.ts"],
+  file: "server/api/routes/admin/links.ts",
+  tests: ["tests/server/api/routes/admin/links_test.ts"],
 };
 const caller = {
   file: "server/link_caller.ts",

@@ -6,9 +6,12 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const gets = ["tests/storage/reads/multi_get_test.ts"];
-const queries = ["tests/server/routes/keys/query_coverage_test.ts"];
+const queries = ["tests/server/api/routes/keys/query_coverage_test.ts"];
 const step = { file: "sharding/shard/query/examiner.ts", tests: queries };
-const page = { file: "server/wire/page_json.ts", tests: ["tests/server/wire/page_json_test.ts"] };
+const page = {
+  file: "server/formats/page_json.ts",
+  tests: ["tests/server/formats/page_json_test.ts"],
+};
 
 /** The table. */
 export const lookupBugs: readonly PlantedBug[] = [
@@ -92,7 +95,7 @@ export const lookupBugs: readonly PlantedBug[] = [
     ...step,
     find: " && !this.#hasOddMatch",
     replace: "",
-    tests: ["tests/server/routes/keys/query_plans_test.ts", ...queries],
+    tests: ["tests/server/api/routes/keys/query_plans_test.ts", ...queries],
   },
   {
     name: "lookups: a page copies the line breaks of a matched document",

@@ -7,7 +7,7 @@ import type { PlantedBug } from "./mutant_runner.ts";
 
 const watches = ["tests/sharding/shard/watch/hub_drops_test.ts"];
 const keeper = ["tests/sharding/shard/maintenance/partition_keeper_test.ts"];
-const routes = ["tests/server/routes/admin/partitions_test.ts"];
+const routes = ["tests/server/api/routes/admin/partitions_test.ts"];
 const verb = ["tests/server/cli/admin/partition_verb_test.ts"];
 
 /** The table. */
@@ -70,14 +70,14 @@ export const partitionBugs: readonly PlantedBug[] = [
   },
   {
     name: "the repeated drop of a partition takes later writes",
-    file: "server/routes/admin/partitions.ts",
+    file: "server/api/routes/admin/partitions.ts",
     find: '{ action: "drop", prefix }, request)',
     replace: '{ action: "drop", prefix })',
     tests: routes,
   },
   {
     name: "the drop of a partition wakes who waits for a key without a value",
-    file: "server/routes/keys/key_wait.ts",
+    file: "server/api/routes/keys/key_wait.ts",
     find: "if (isOnlyDropped && value === undefined) continue;",
     replace: "",
     tests: routes,

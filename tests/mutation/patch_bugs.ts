@@ -5,7 +5,7 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const routes = ["tests/server/routes/keys/patch_test.ts"];
+const routes = ["tests/server/api/routes/keys/patch_test.ts"];
 const properties = ["tests/sharding/shard/patches/patches_test.ts"];
 
 /** Every one of them. */
@@ -22,7 +22,7 @@ export const patchBugs: readonly PlantedBug[] = [
     file: "sharding/shard/commands/part.ts",
     find: "return transaction.decode(reader, false, rules);",
     replace: "return transaction.decode(reader, false);",
-    tests: ["tests/server/routes/keys/value_rules_test.ts"],
+    tests: ["tests/server/api/routes/keys/value_rules_test.ts"],
   },
   {
     name: "patch: an old merge replays by the strict rules",

@@ -7,7 +7,7 @@ import type { PlantedBug } from "./mutant_runner.ts";
 
 const sizes = ["tests/storage/reads/range_size_test.ts"];
 const planner = ["tests/sharding/shard/query/planner_test.ts"];
-const plans = ["tests/server/routes/keys/query_plans_test.ts"];
+const plans = ["tests/server/api/routes/keys/query_plans_test.ts"];
 const odd = { tests: plans, filter: "as a scan does" };
 
 /** The table. */
@@ -126,7 +126,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   },
   {
     name: "a stream through an index without the order of keys gets nowhere",
-    file: "server/routes/keys/query.ts",
+    file: "server/api/routes/keys/query.ts",
     find: 'this.#index = "";',
     replace: 'this.#index ??= "";',
     tests: plans,

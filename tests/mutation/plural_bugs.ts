@@ -72,7 +72,7 @@ export const pluralBugs: readonly PlantedBug[] = [{
   filter: "checks:",
 }, {
   name: "plural: a list includes the keys between a token's prefixes",
-  file: "server/access/cut.ts",
+  file: "server/requests/access/cut.ts",
   find: "{ ...options, within }",
   replace: "options",
   tests,

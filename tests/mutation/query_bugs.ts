@@ -5,21 +5,21 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const random = ["tests/server/routes/keys/query_random_test.ts"];
-const routes = ["tests/server/routes/keys/query_test.ts"];
+const random = ["tests/server/api/routes/keys/query_random_test.ts"];
+const routes = ["tests/server/api/routes/keys/query_test.ts"];
 
 /** The table. */
 export const queryBugs: readonly PlantedBug[] = [
   {
     name: "a query shows a second page at another version",
-    file: "server/routes/keys/query.ts",
+    file: "server/api/routes/keys/query.ts",
     find: "afterKey: before?.key, snapshot };",
     replace: "afterKey: before?.key };",
     tests: random,
   },
   {
     name: "the cursor of a query forgets its conditions",
-    file: "server/routes/keys/range.ts",
+    file: "server/api/routes/keys/range.ts",
     find: "query: text && parseQuery(text),",
     replace: "query: text && parseQuery({ ...text, where: [] }),",
     tests: random,
@@ -69,14 +69,14 @@ export const queryBugs: readonly PlantedBug[] = [
   },
   {
     name: "a query that was stopped answers with a part",
-    file: "server/routes/keys/query.ts",
+    file: "server/api/routes/keys/query.ts",
     find: "  if (found.stoppedBy !== undefined) await checkWhole(exchange, request, found);\n",
     replace: "",
     tests: routes,
   },
   {
     name: "the stream of a query keeps its memory",
-    file: "server/routes/keys/range_stream.ts",
+    file: "server/api/routes/keys/range_stream.ts",
     find: "unanswered.defer(() => pieces.end?.());",
     replace: "",
     tests: routes,
@@ -107,7 +107,7 @@ export const queryBugs: readonly PlantedBug[] = [
     file: "sharding/shard/query/coverage.ts",
     find: " || query.totals?.measures.length",
     replace: "",
-    tests: ["tests/server/routes/keys/query_coverage_test.ts"],
+    tests: ["tests/server/api/routes/keys/query_coverage_test.ts"],
   },
   {
     name: "shard by shard: a total resumes at the last key of another shard",

@@ -5,7 +5,7 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const jobs = ["tests/server/routes/queues/queue_jobs_test.ts"];
+const jobs = ["tests/server/api/routes/queues/queue_jobs_test.ts"];
 
 /** Every one of them. */
 export const queueBugs: readonly PlantedBug[] = [
@@ -18,10 +18,10 @@ export const queueBugs: readonly PlantedBug[] = [
   },
   {
     name: "queues: a take redelivers the expired job that it acknowledges",
-    file: "server/routes/queues/queue_take_acks.ts",
+    file: "server/api/routes/queues/queue_take_acks.ts",
     find: "?? 0) < soon",
     replace: "?? 0) < 0",
-    tests: ["tests/server/routes/queues/queue_take_acks_test.ts"],
+    tests: ["tests/server/api/routes/queues/queue_take_acks_test.ts"],
   },
   {
     name: "queues: a worker that stops ends the retries of a shared take",
@@ -35,7 +35,7 @@ export const queueBugs: readonly PlantedBug[] = [
     file: "server/queues/reruns.ts",
     find: "if (!hasRerun(job)) return removalOf(job);",
     replace: "if (job) return removalOf(job);",
-    tests: ["tests/server/routes/queues/queue_replace_test.ts"],
+    tests: ["tests/server/api/routes/queues/queue_replace_test.ts"],
   },
   {
     name: "queues: an ack commits its effects although its item is gone",

@@ -146,7 +146,7 @@ export const reshardBugs: readonly PlantedBug[] = [
     replace: "this.#creditBytes -= 0;",
   },
   {
-    ...twinOf("server/admission/resharding_grace"),
+    ...twinOf("server/requests/admission/resharding_grace"),
     name: "a split extends a timeout that the client has chosen",
     find: "nowMs >= this.#untilMs || hasDefaultTimeout !== true",
     replace: "nowMs >= this.#untilMs",

@@ -61,7 +61,7 @@ export const restoreBugs: readonly PlantedBug[] = [
   },
   {
     name: "a node that has not heard of the restore accepts a discarded session",
-    file: "server/middleware/restore_wait.ts",
+    file: "server/requests/exchange/restore_wait.ts",
     find: "while (database.isRestoreUnknown === true) {",
     replace: "while (false) {",
     tests: ["tests/server/backup/restore/restored_folder_test.ts"],
@@ -71,20 +71,20 @@ export const restoreBugs: readonly PlantedBug[] = [
     file: "server/node/serving_gate.ts",
     find: " || lagsBehindPromotion(this.#config)",
     replace: "",
-    tests: ["tests/server/middleware/restore_wait_test.ts"],
+    tests: ["tests/server/requests/exchange/restore_wait_test.ts"],
   },
   {
     name: "a request in flight during a promotion advances a discarded session",
-    file: "server/middleware/exchange.ts",
+    file: "server/requests/exchange/exchange.ts",
     find: "if (this.#session === 0 || ",
     replace: "if (true || ",
-    tests: ["tests/server/middleware/restore_wait_test.ts"],
+    tests: ["tests/server/requests/exchange/restore_wait_test.ts"],
   },
   {
     name: "an HTTP worker hears of a promotion after the results that follow it",
     file: "server/threads/served_database.ts",
     find: "database.retryScope !== toldScope || (awaitsPromotion && hasNews())",
     replace: "false",
-    tests: ["tests/server/middleware/restore_wait_test.ts"],
+    tests: ["tests/server/requests/exchange/restore_wait_test.ts"],
   },
 ];

@@ -5,12 +5,15 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const page = { file: "server/wire/page_json.ts", tests: ["tests/server/wire/page_json_test.ts"] };
+const page = {
+  file: "server/formats/page_json.ts",
+  tests: ["tests/server/formats/page_json_test.ts"],
+};
 const step = {
   file: "sharding/shard/query/examiner.ts",
   tests: [
     "tests/sharding/shard/query/path_test.ts",
-    "tests/server/routes/keys/query_random_test.ts",
+    "tests/server/api/routes/keys/query_random_test.ts",
   ],
 };
 

@@ -14,24 +14,24 @@ const fenceTests = ["tests/sharding/shard/commands/write_fence_test.ts"];
 export const switchoverBugs: readonly PlantedBug[] = [
   {
     name: "roles: a rehearsal reveals its retry scope in any response",
-    file: "server/middleware/retry_scope.ts",
+    file: "server/requests/exchange/retry_scope.ts",
     find: "response.status !== 428",
     replace: "false",
-    tests: ["tests/server/pipeline/role_table_test.ts"],
+    tests: ["tests/server/requests/pipeline/role_table_test.ts"],
   },
   {
     name: "roles: a write in doubt moves to the successor's scope",
     file: "client/connection/retry_scope.ts",
     find: "if (this.#isInDoubt) {",
     replace: "if (false) {",
-    tests: ["tests/server/pipeline/role_table_test.ts"],
+    tests: ["tests/server/requests/pipeline/role_table_test.ts"],
   },
   {
     name: "switchover: a lagging node ignores the fences of its shards",
     file: "server/node/role_tracker.ts",
     find: "this.#fenceId > this.#knownFenceId",
     replace: "false",
-    tests: ["tests/server/pipeline/role_guard_test.ts"],
+    tests: ["tests/server/requests/pipeline/role_guard_test.ts"],
   },
   {
     name: "fencing: writes do not wait for the first check",

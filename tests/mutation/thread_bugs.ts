@@ -10,8 +10,8 @@ const folders = {
   tests: ["tests/sharding/cluster/bootstrap/thread_folders_test.ts"],
 };
 const machine = {
-  file: "server/http/machine.ts",
-  tests: ["tests/server/http/machine_test.ts"],
+  file: "server/requests/context/machine.ts",
+  tests: ["tests/server/requests/context/machine_test.ts"],
 };
 
 /** Every one of them. */

@@ -4,8 +4,8 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
-import { takesGzip } from "../../server/middleware/compression.ts";
-import { Forwarding } from "./forwarding/forwarding_fixture.ts";
+import { takesGzip } from "../../server/requests/exchange/compression.ts";
+import { Forwarding } from "./requests/forwarding/forwarding_fixture.ts";
 import { type Harness, harness, problem, put } from "../support/server/harness.ts";
 
 async function keysOf(h: Harness, query: string): Promise<string[]> {

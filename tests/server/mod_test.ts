@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { type Logger, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
 import { Fronts } from "../../server/threads/fronts.ts";
-import { Port } from "../../server/channels/port.ts";
+import { Port } from "../../server/transport/thread_channels/port.ts";
 import { type Certificates, certificates, hasOpenssl } from "../support/certificates.ts";
 import { until } from "../cluster/cluster_life.ts";
 import { isLongRun } from "../support/share.ts";

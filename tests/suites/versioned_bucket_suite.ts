@@ -5,7 +5,7 @@
  * @module
  */
 import { deepEqual, doesNotMatch, equal, match } from "node:assert/strict";
-import { openStore } from "../../server/archive/open_store.ts";
+import { openStore } from "../../server/object_stores/open_store.ts";
 import { untilHolds } from "../cluster/cluster_life.ts";
 import { cli, type CliOutcome, type RunVerb, withNode } from "../server/cli/harness.ts";
 import { exportCredentials } from "../support/s3_policies.ts";

@@ -6,11 +6,11 @@
  *
  * @module
  */
-import { connectionOwner } from "../../server/middleware/open_memory.ts";
-import type { WorkerContext } from "../../server/http/context.ts";
-import type { TimeLimited } from "../../server/middleware/timeouts.ts";
+import { connectionOwner } from "../../server/requests/exchange/open_memory.ts";
+import type { WorkerContext } from "../../server/requests/context/context.ts";
+import type { TimeLimited } from "../../server/requests/exchange/timeouts.ts";
 import type { Node } from "../../server/node/node.ts";
-import { RequestPipeline } from "../../server/pipeline/serve.ts";
+import { RequestPipeline } from "../../server/requests/pipeline/serve.ts";
 import { BlockLoads, type PinnableTable } from "../../storage/cache/block_loads.ts";
 import type { ReadPolicy } from "../../storage/cache/read_policy.ts";
 import { Engine } from "../../storage/engine.ts";

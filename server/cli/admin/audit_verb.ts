@@ -7,8 +7,8 @@
  */
 import type { Command } from "commander";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { type AuditReport, reaches, verifyTrail } from "../../access/audit_seals.ts";
-import { parseDurationMs } from "../../wire/times.ts";
+import { type AuditReport, reaches, verifyTrail } from "../../requests/access/audit_seals.ts";
+import { parseDurationMs } from "../../formats/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";

@@ -130,7 +130,7 @@ async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
 
 async function checkIndexesOffline(io: CliIo, options: CheckOptions): Promise<object> {
   const { checkFolderIndexes } = await import("../../node/lifecycle.ts");
-  const { indexCheckObject } = await import("../../routes/admin/indexes.ts");
+  const { indexCheckObject } = await import("../../api/routes/admin/indexes.ts");
   using progress = new Progress(io, { unit: "bytes", isDeferred: true });
   return indexCheckObject(
     await checkFolderIndexes({

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { conflictCountMax } from "../../wire/limits.ts";
+import { conflictCountMax } from "../../formats/limits.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";

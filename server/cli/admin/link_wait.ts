@@ -5,7 +5,7 @@
  * @module
  */
 import { SystemClock } from "../../../storage/env/definitions.ts";
-import { parseDurationMs } from "../../wire/durations.ts";
+import { parseDurationMs } from "../../formats/durations.ts";
 import type { CliIo } from "../cli_io.ts";
 import { segment } from "../support/api_paths.ts";
 import { backoffMs } from "../support/backoff.ts";

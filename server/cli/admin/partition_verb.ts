@@ -6,7 +6,7 @@
 import { type Command, Option } from "commander";
 import { localPartitionNamed, localPartitionOf, partitionUnits } from "../../node/definitions.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
-import { partitionCountMax } from "../../wire/limits.ts";
+import { partitionCountMax } from "../../formats/limits.ts";
 import type { CliIo } from "../cli_io.ts";
 import {
   allKeysHelp,
@@ -36,7 +36,7 @@ import {
   requireYesInScript,
   yesHelp,
 } from "../support/confirmation.ts";
-import { parseDurationMs } from "../../wire/durations.ts";
+import { parseDurationMs } from "../../formats/durations.ts";
 
 interface PartitionOptions extends KeyVerbOptions {
   readonly by?: string;

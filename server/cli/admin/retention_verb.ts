@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { durationHint, parseDurationMs } from "../../wire/durations.ts";
+import { durationHint, parseDurationMs } from "../../formats/durations.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { prefixBase64Help, prefixPath, prefixShown, prefixText } from "../support/key_argument.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import type { Command } from "commander";
-import type { NodeKeys } from "../../access/key_rotation.ts";
-import { parseDurationMs } from "../../wire/times.ts";
+import type { NodeKeys } from "../../requests/access/key_rotation.ts";
+import { parseDurationMs } from "../../formats/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";

@@ -4,7 +4,11 @@
  *
  * @module
  */
-import { type OpenedStore, openStoreAsOf, type StoreAccess } from "../../archive/open_store.ts";
+import {
+  type OpenedStore,
+  openStoreAsOf,
+  type StoreAccess,
+} from "../../object_stores/open_store.ts";
 import { ArchiveError, type LaterChanges } from "../../node/mod.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError } from "../support/cli_error.ts";

@@ -9,7 +9,7 @@ import {
   type TimelineInventory,
   translateTime,
 } from "../../node/mod.ts";
-import { parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
+import { parseVersionstamp, timeText, versionstampText } from "../../formats/times.ts";
 import { localTimeText, withLocalTimes } from "../support/moment_argument.ts";
 
 /** A time in one timeline. */

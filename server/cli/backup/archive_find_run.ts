@@ -15,8 +15,8 @@ import {
 } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { timelineUrl } from "../../config/archive_url.ts";
-import { keyJson } from "../../wire/entries.ts";
-import { timeText, versionstampText } from "../../wire/times.ts";
+import { keyJson } from "../../formats/entries.ts";
+import { timeText, versionstampText } from "../../formats/times.ts";
 import { type PlacedTime, placeTime } from "./archive_clock.ts";
 import { type ArchiveOptions, keyFileOptions, openForReading } from "./archive_options.ts";
 import { usageError } from "../support/cli_error.ts";

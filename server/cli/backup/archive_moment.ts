@@ -20,7 +20,7 @@ import {
   timelineOf,
 } from "../../node/mod.ts";
 import { timelineUrl } from "../../config/archive_url.ts";
-import { versionstampText } from "../../wire/times.ts";
+import { versionstampText } from "../../formats/times.ts";
 import { type PlacedTime, placeTime } from "./archive_clock.ts";
 import { versionsAdvice } from "./archive_options.ts";
 import { CliError } from "../support/cli_error.ts";

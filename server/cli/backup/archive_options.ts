@@ -6,10 +6,10 @@
 import type { Command } from "commander";
 import { isAbsolute, resolve } from "node:path";
 import { archiveUrl, withoutPolicy } from "../../config/archive_url.ts";
-import { momentHint, parseMoment } from "../../wire/times.ts";
+import { momentHint, parseMoment } from "../../formats/times.ts";
 import type { ObjectStore } from "../../node/mod.ts";
 import { noKeyId } from "../../../storage/env/mod.ts";
-import type { OpenedStore, StoreAccess } from "../../archive/open_store.ts";
+import type { OpenedStore, StoreAccess } from "../../object_stores/open_store.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { localVersion } from "../support/moment_argument.ts";
@@ -114,7 +114,7 @@ export async function openArchive(
   };
   const { archiveAsOf: atMicros } = options;
   const opened = atMicros === undefined
-    ? (await import("../../archive/open_store.ts")).openStore(url, access)
+    ? (await import("../../object_stores/open_store.ts")).openStore(url, access)
     : await (await import("./archive_as_of.ts")).openArchiveAsOf(io, url, { ...access, atMicros });
   if (
     archive === undefined && options.target !== undefined &&

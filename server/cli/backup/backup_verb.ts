@@ -5,10 +5,10 @@
  */
 import type { Command } from "commander";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { readQuery } from "../../wire/fields.ts";
-import { parseTime, parseVersionstamp, timeText } from "../../wire/times.ts";
-import type { ArchiveTask } from "../../archive/archive_tasks.ts";
-import type { BackupsView, BackupView, PastView } from "../../archive/backups_view.ts";
+import { readQuery } from "../../formats/fields.ts";
+import { parseTime, parseVersionstamp, timeText } from "../../formats/times.ts";
+import type { ArchiveTask } from "../../api/archive_tasks/archive_tasks.ts";
+import type { BackupsView, BackupView, PastView } from "../../api/archive_tasks/backups_view.ts";
 import { timelineUrl } from "../../config/archive_url.ts";
 import {
   archiveOf,
@@ -25,7 +25,10 @@ import {
 } from "./archive_options.ts";
 import { defineBackupPolicy } from "./backup_policy_verb.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import { type Findings, verificationFailure } from "../../archive/verification_failure.ts";
+import {
+  type Findings,
+  verificationFailure,
+} from "../../api/archive_tasks/verification_failure.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
 import { runJob } from "../support/job_follower.ts";
@@ -310,7 +313,7 @@ export async function runTask(
     return await runJob(io, clientOf(io, options), { path, name: type });
   }
   const { openScratch } = await import("../../node/mod.ts");
-  const { runArchiveTask, taskQuery } = await import("../../archive/archive_tasks.ts");
+  const { runArchiveTask, taskQuery } = await import("../../api/archive_tasks/archive_tasks.ts");
   const { store, past } = await openArchive(io, options);
   const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
   const progress = new Progress(io, { unit: "bytes", total: 0 });
@@ -331,7 +334,7 @@ export async function runTask(
 /** Reads what the archive has: from its URL, or by the node that works for it. */
 async function backupsOf(io: CliIo, options: ArchiveOptions): Promise<BackupsView> {
   if (options.from !== undefined) {
-    const { readBackups } = await import("../../archive/backups_view.ts");
+    const { readBackups } = await import("../../api/archive_tasks/backups_view.ts");
     const view = await readBackups(await openForReading(io, options));
     if (view.past !== "") return view;
     throw new CliError(

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parseTime } from "../../wire/times.ts";
+import { parseTime } from "../../formats/times.ts";
 import { readImportLine } from "../import/import_line.ts";
 import { withoutLease } from "../support/entry_text.ts";
 import { prefixText } from "../support/key_argument.ts";

@@ -5,7 +5,7 @@
  */
 import { archivedKeys } from "../../node/lifecycle.ts";
 import { latin1Bytes, SystemClock } from "../../../storage/env/mod.ts";
-import { parseDurationMs, parseVersionstamp, versionstampText } from "../../wire/times.ts";
+import { parseDurationMs, parseVersionstamp, versionstampText } from "../../formats/times.ts";
 import { withRoleType } from "../../queues/formats/role_type.ts";
 import type { CliIo } from "../cli_io.ts";
 import { readLines } from "../support/read_lines.ts";

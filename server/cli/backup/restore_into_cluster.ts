@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { timeText, versionstampText } from "../../wire/times.ts";
+import { timeText, versionstampText } from "../../formats/times.ts";
 import type { CliIo } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
 import { printJson } from "../support/output.ts";

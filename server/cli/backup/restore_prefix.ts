@@ -13,11 +13,11 @@
  *
  * @module
  */
-import { keyDetails } from "../../wire/keys.ts";
-import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
-import { timeText } from "../../wire/times.ts";
+import { keyDetails } from "../../formats/keys.ts";
+import { transactionCheckCountMax, ttlMsMin } from "../../formats/limits.ts";
+import { timeText } from "../../formats/times.ts";
 import type { ItemRole } from "../../node/mod.ts";
-import { rolePreference, verbatimPreference } from "../../wire/preferences.ts";
+import { rolePreference, verbatimPreference } from "../../formats/preferences.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
 import { roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
 import { bulkTimeout } from "../support/bulk_timeout.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { OpenedStore } from "../../archive/open_store.ts";
+import type { OpenedStore } from "../../object_stores/open_store.ts";
 import type { ObjectStore } from "../../node/mod.ts";
 import { choicesText, findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive } from "./archive_options.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { transactionCheckCountMax } from "../../wire/limits.ts";
+import { transactionCheckCountMax } from "../../formats/limits.ts";
 import { bulkTimeout } from "../support/bulk_timeout.ts";
 import { CliError } from "../support/cli_error.ts";
 import { withQuery } from "../support/key_argument.ts";

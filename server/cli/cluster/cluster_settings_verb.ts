@@ -14,7 +14,7 @@ import {
   storedFields,
 } from "../../config/stored_fields.ts";
 import { leaderLayouts } from "../../node/definitions.ts";
-import { durationText } from "../../wire/times.ts";
+import { durationText } from "../../formats/times.ts";
 import type { CliIo } from "../cli_io.ts";
 import { usageError } from "../support/cli_error.ts";
 import { printJson, printTable, sizeText, visible } from "../support/output.ts";

@@ -13,8 +13,8 @@
  */
 import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { chainPermissions } from "../../archive/credential_chain.ts";
-import { bucketVariables, openStore } from "../../archive/open_store.ts";
+import { chainPermissions } from "../../object_stores/credential_chain.ts";
+import { bucketVariables, openStore } from "../../object_stores/open_store.ts";
 import { frontSources } from "../../threads/front_count.ts";
 import { readArchives } from "../../config/archive_settings.ts";
 import { readClusterSetup, threadAddress } from "../../config/cluster_settings.ts";
@@ -28,7 +28,7 @@ import {
 import { environmentNameOf, flagOf } from "../../config/field.ts";
 import { runtimeFlags } from "../../config/runtime_flags.ts";
 import { isLoopback } from "../../config/values.ts";
-import { hasProxy, proxyVariables } from "../../wire/proxy.ts";
+import { hasProxy, proxyVariables } from "../../formats/proxy.ts";
 
 /** A command that runs a node. */
 export interface NarrowestCommand {

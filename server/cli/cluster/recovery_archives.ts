@@ -6,7 +6,7 @@
 import { planRecovery, type RecoverRequest, type RecoveryPlan } from "../../node/lifecycle.ts";
 import { ArchiveError, type ObjectStore } from "../../node/mod.ts";
 import { ignoring, noKeyId, SystemClock } from "../../../storage/env/mod.ts";
-import { openStore, type StoreAccess } from "../../archive/open_store.ts";
+import { openStore, type StoreAccess } from "../../object_stores/open_store.ts";
 import { archiveUrls, splitUrls, withoutPolicy } from "../../config/archive_url.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { usageError } from "../support/cli_error.ts";

@@ -5,7 +5,7 @@
  */
 import { ignore } from "../../../storage/env/mod.ts";
 import { electionWaitMs } from "../../node/defaults.ts";
-import { timeoutMsDefault } from "../../wire/limits.ts";
+import { timeoutMsDefault } from "../../formats/limits.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError } from "../support/cli_error.ts";
 import { visible } from "../support/output.ts";

@@ -10,7 +10,7 @@
 import type { Command } from "commander";
 import type { EncryptionView, FailurePoint } from "../../node/mod.ts";
 import { failurePointText } from "../../node/definitions.ts";
-import type { AdmissionStatus } from "../../admission/controller.ts";
+import type { AdmissionStatus } from "../../requests/admission/controller.ts";
 import type { ThreadView } from "../../telemetry/advice.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -28,8 +28,8 @@ import {
 } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
-import type { ListedStandby } from "../../routes/monitoring/overview_standbys.ts";
-import type { Verdict } from "../../routes/monitoring/overview_verdict.ts";
+import type { ListedStandby } from "../../api/routes/monitoring/overview_standbys.ts";
+import type { Verdict } from "../../api/routes/monitoring/overview_verdict.ts";
 import { keysText } from "../admin/vacuum_verb.ts";
 import { ignore, ignoring } from "../../../storage/env/mod.ts";
 

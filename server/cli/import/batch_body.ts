@@ -8,7 +8,7 @@
  */
 import { Buffer } from "node:buffer";
 import { withoutRoleType } from "../../queues/formats/role_type.ts";
-import { isStoredVerbatim } from "../../wire/batch_json.ts";
+import { isStoredVerbatim } from "../../formats/batch_json.ts";
 import type { Change } from "./changes.ts";
 
 /** An operation of `POST /v1/batch`, in which `document` stands for the JSON of `value`. */

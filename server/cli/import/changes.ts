@@ -4,11 +4,11 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { formatTuple } from "../../wire/tuples.js";
+import { formatTuple } from "../../formats/tuples.js";
 import { bytesOfText, documentForm, isInvalidJson, utf8Text } from "../../node/values.ts";
 import { isCompanion, renamedCompanion } from "../../queues/formats/job_copy.ts";
-import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
-import { durationText, parseDurationMs } from "../../wire/times.ts";
+import { keySizeBytesMax, ttlMsMax } from "../../formats/limits.ts";
+import { durationText, parseDurationMs } from "../../formats/times.ts";
 import { type ExportedEntry, type ImportOperation, remainingTtl, verbatim } from "./import_line.ts";
 import type { ImportEntry, ImportLease, ImportRecord, ImportRejection } from "./source.ts";
 import type { ContentTypeOf } from "./value_types.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { valueSizeBytesDefault } from "../../node/defaults.ts";
-import { parseType } from "../../wire/entries.ts";
-import { ttl as ttlField } from "../../wire/fields.ts";
+import { parseType } from "../../formats/entries.ts";
+import { ttl as ttlField } from "../../formats/fields.ts";
 import { hasRoleType } from "../../queues/formats/role_type.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { Change } from "./changes.ts";

@@ -1,10 +1,10 @@
 /**
- * Converts the cells that `wire/column_cells.js` defines back to JSON.
+ * Converts the cells that `formats/column_cells.js` defines back to JSON.
  *
  * @module
  */
 import { compactJson } from "../../../storage/env/mod.ts";
-import { guardJson, isCollection, unguardFormulas } from "../../wire/column_cells.js";
+import { guardJson, isCollection, unguardFormulas } from "../../formats/column_cells.js";
 
 const literal = /^(?:true|false|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?)$/;
 

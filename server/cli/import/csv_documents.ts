@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { unguardFormulas } from "../../wire/column_cells.js";
+import { unguardFormulas } from "../../formats/column_cells.js";
 import { shorten } from "../support/output.ts";
 import type { InputRecord } from "./changes.ts";
 import { isLiteral, textCellJson } from "./column_cells.ts";

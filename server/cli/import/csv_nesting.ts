@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { headerSegments } from "../../wire/column_cells.js";
+import { headerSegments } from "../../formats/column_cells.js";
 import { usageError } from "../support/cli_error.ts";
 
 /** Each field is the index of a column, or has fields of its own. */

@@ -9,7 +9,7 @@ import { existsSync, realpathSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { setImmediate } from "node:timers/promises";
-import { storedValue } from "../../kv_connect/database.ts";
+import { storedValue } from "../../api/kv_connect/database.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { ByteInput } from "./byte_input.ts";
 import { distantDateNote, hasDistantDate } from "./deno_kv_dates.ts";

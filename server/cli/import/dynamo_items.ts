@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { parseExactJson } from "../../wire/exact_json.ts";
+import { parseExactJson } from "../../formats/exact_json.ts";
 import { type Fields, isObject, jsonNumber } from "./json_wrappers.ts";
 
 /** What requests and responses can have beside their `Item`. */

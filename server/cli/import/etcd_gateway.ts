@@ -12,7 +12,7 @@ import { CliError, usageError } from "../support/cli_error.ts";
 import { certificateAdvice } from "../support/network_error.ts";
 import { rootCauseOf, serverAddressOf } from "./server_address.ts";
 import type { SourceContext } from "./source.ts";
-import { proxyNote } from "../../wire/proxy.ts";
+import { proxyNote } from "../../formats/proxy.ts";
 import { sumBy } from "../../../storage/env/mod.ts";
 
 export interface EtcdPair {

@@ -23,11 +23,11 @@ import {
   jsonStringEnd,
   parseUserJson,
 } from "../../../storage/env/mod.ts";
-import { streamedWarningOf } from "../../wire/entries.ts";
-import { durationText, parseDurationMs, parseTime } from "../../wire/times.ts";
-import { RequestError } from "../../wire/errors.ts";
+import { streamedWarningOf } from "../../formats/entries.ts";
+import { durationText, parseDurationMs, parseTime } from "../../formats/times.ts";
+import { RequestError } from "../../formats/errors.ts";
 import { v8OfJson, valueForm } from "../../node/values.ts";
-import { checkJson } from "../../wire/entries.ts";
+import { checkJson } from "../../formats/entries.ts";
 
 /** Marks an old value that a server stores only with `Prefer: verbatim`. A symbol is not serialized. */
 export const verbatim: unique symbol = Symbol("verbatim");

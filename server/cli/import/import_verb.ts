@@ -4,7 +4,7 @@
  * @module
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { batchOperationCountMax, batchSizeBytesMax } from "../../wire/limits.ts";
+import { batchOperationCountMax, batchSizeBytesMax } from "../../formats/limits.ts";
 import type { CliIo } from "../cli_io.ts";
 import { dateOrders } from "./local_dates.ts";
 import {

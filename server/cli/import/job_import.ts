@@ -4,7 +4,7 @@
  * @module
  */
 import { isCompanion, type JobCopy } from "../../queues/formats/job_copy.ts";
-import { transactionCheckCountMax } from "../../wire/limits.ts";
+import { transactionCheckCountMax } from "../../formats/limits.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
 import { hasRoleType, roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
 import {
@@ -15,7 +15,7 @@ import {
   recordIn,
   takenAmong,
 } from "../support/job_copier.ts";
-import { verbatimPreference } from "../../wire/preferences.ts";
+import { verbatimPreference } from "../../formats/preferences.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { Change } from "./changes.ts";
 import type { ImportOperation } from "./import_line.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { compactJson, ignoring, parseUserJson } from "../../../storage/env/mod.ts";
-import { isRawNumber, parseExactJson } from "../../wire/exact_json.ts";
+import { isRawNumber, parseExactJson } from "../../formats/exact_json.ts";
 import { isExportedWrite } from "./fencing_export.ts";
 import { entryFields } from "./import_line.ts";
 import { shellWord, shorten } from "../support/output.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { jsonStringEnd } from "../../../storage/env/mod.ts";
-import { pathSegments } from "../../wire/column_cells.js";
+import { pathSegments } from "../../formats/column_cells.js";
 import { shorten } from "../support/output.ts";
 import { typesFlag } from "./csv_cells.ts";
 import type { TextInput } from "./text_input.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { isRawNumber } from "../../wire/exact_json.ts";
+import { isRawNumber } from "../../formats/exact_json.ts";
 import {
   hasSortPrefix,
   parseTimestamp,

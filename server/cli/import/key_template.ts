@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { pathSegments } from "../../wire/column_cells.js";
-import { isRawNumber } from "../../wire/exact_json.ts";
+import { pathSegments } from "../../formats/column_cells.js";
+import { isRawNumber } from "../../formats/exact_json.ts";
 import { usageError } from "../support/cli_error.ts";
 
 /** Stands for the number of a record, from 1, unless the record has a field of that name. */

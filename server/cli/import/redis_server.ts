@@ -7,8 +7,8 @@
  */
 import type { Buffer } from "node:buffer";
 import { batchesOf } from "../../../storage/env/mod.ts";
-import { ttlMsMax } from "../../wire/limits.ts";
-import { durationText } from "../../wire/times.ts";
+import { ttlMsMax } from "../../formats/limits.ts";
+import { durationText } from "../../formats/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { readCollection } from "./redis_collections.ts";
 import { clusterModeError, connectRedis, type RedisConnection } from "./redis_connection.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
-import { parseExactJson } from "../../wire/exact_json.ts";
-import { rolePreference, verbatimPreference } from "../../wire/preferences.ts";
+import { parseExactJson } from "../../formats/exact_json.ts";
+import { rolePreference, verbatimPreference } from "../../formats/preferences.ts";
 import { roleInType } from "../../queues/formats/role_type.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
 import { CliError } from "../support/cli_error.ts";

@@ -8,7 +8,7 @@ import { Buffer } from "node:buffer";
 import { setImmediate } from "node:timers/promises";
 import { ignoring } from "../../../storage/env/mod.ts";
 import { bytesOfText } from "../../node/values.ts";
-import { keySizeBytesMax } from "../../wire/limits.ts";
+import { keySizeBytesMax } from "../../formats/limits.ts";
 import type { InputRecord } from "./changes.ts";
 import type { ClusterRules } from "./cluster_rules.ts";
 import type { KeySet, Repeats } from "./key_set.ts";

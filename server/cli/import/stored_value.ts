@@ -5,8 +5,8 @@
  */
 import { Buffer } from "node:buffer";
 import { withoutRoleType } from "../../queues/formats/role_type.ts";
-import { contentJson } from "../../wire/entries.ts";
-import { parseExactJson } from "../../wire/exact_json.ts";
+import { contentJson } from "../../formats/entries.ts";
+import { parseExactJson } from "../../formats/exact_json.ts";
 import type { ImportOperation } from "./import_line.ts";
 import type { OperationResult } from "./sender.ts";
 

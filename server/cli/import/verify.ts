@@ -9,7 +9,7 @@
 import { Buffer } from "node:buffer";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import { parseDurationMs } from "../../wire/times.ts";
+import { parseDurationMs } from "../../formats/times.ts";
 import { withoutRoleType } from "../../queues/formats/role_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import { grouped, visible } from "../support/output.ts";

@@ -5,7 +5,7 @@
  */
 import type { ValuePath } from "../../node/mod.ts";
 import { selectedIndex, withPositions } from "../../node/values.ts";
-import { headerOf, pathSegments } from "../../wire/column_cells.js";
+import { headerOf, pathSegments } from "../../formats/column_cells.js";
 import { isObject } from "../import/json_wrappers.ts";
 import { usageError } from "../support/cli_error.ts";
 

@@ -7,7 +7,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { rangeDeleteKeyCountMax } from "../../wire/limits.ts";
+import { rangeDeleteKeyCountMax } from "../../formats/limits.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { type ConditionOptions, quoted, withWhere, writeWhere } from "./conditional_write.ts";
 import type { CliIo } from "../cli_io.ts";

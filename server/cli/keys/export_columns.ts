@@ -1,14 +1,14 @@
 /**
  * Writes fields of JSON documents as the columns of a CSV file.
  *
- * `wire/column_cells.js` defines the cells. A missing field is empty, and by default so is null.
+ * `formats/column_cells.js` defines the cells. A missing field is empty, and by default so is null.
  *
  * @module
  */
-import { isRawNumber, parseExactJson } from "../../wire/exact_json.ts";
+import { isRawNumber, parseExactJson } from "../../formats/exact_json.ts";
 import { type EntryFields, shownKey } from "../support/entry_text.ts";
 import type { ExportFormat } from "./export_formats.ts";
-import { guardFormulas, guardJson } from "../../wire/column_cells.js";
+import { guardFormulas, guardJson } from "../../formats/column_cells.js";
 import { type ColumnField, columnFields } from "./column_fields.ts";
 import { counted } from "../support/output.ts";
 

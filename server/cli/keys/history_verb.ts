@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { historyVersionCountMax } from "../../wire/limits.ts";
+import { historyVersionCountMax } from "../../formats/limits.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownValue } from "../support/entry_text.ts";
 import { historyPath, keyBytes, queryOf } from "../support/key_argument.ts";

@@ -5,7 +5,7 @@
  */
 import type { Command } from "commander";
 import { type Client, connect, type Duration, type Holding } from "../../../client/mod.ts";
-import { trustingFetch } from "../../wire/trusting_fetch.ts";
+import { trustingFetch } from "../../formats/trusting_fetch.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, exitCodes } from "../support/cli_error.ts";
 import { onSignals, StopPatience } from "../support/signals.ts";

@@ -8,7 +8,7 @@
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { utf8Text } from "../../node/values.ts";
-import { exactNumber } from "../../wire/exact_json.ts";
+import { exactNumber } from "../../formats/exact_json.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type ConditionOptions, withWhere, writeWhere } from "./conditional_write.ts";

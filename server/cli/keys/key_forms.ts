@@ -8,7 +8,7 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { formatTuple, parseTuple, tupleParts } from "../../wire/tuples.js";
+import { formatTuple, parseTuple, tupleParts } from "../../formats/tuples.js";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { historyPath, keyBytes, queryOf } from "../support/key_argument.ts";

@@ -6,8 +6,8 @@
 import type { Command } from "commander";
 import { latin1Decode } from "../../../storage/env/definitions.ts";
 import { jsonOfV8, valueForm } from "../../node/values.ts";
-import { storedTypeHeader } from "../../wire/charset.ts";
-import { parseTime, parseVersionstamp } from "../../wire/times.ts";
+import { storedTypeHeader } from "../../formats/charset.ts";
+import { parseTime, parseVersionstamp } from "../../formats/times.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { keyBytes, keyPath, withQuery } from "../support/key_argument.ts";
@@ -109,7 +109,7 @@ export async function printValue(
     const json = isDecoded ? jsonOfV8(bytes) : undefined;
     return await io.write(json === undefined ? bytes : `${visible(json)}\n`);
   }
-  const { entryJson } = await import("../../wire/entries.ts");
+  const { entryJson } = await import("../../formats/entries.ts");
   const versionstamp = response.headers.get("etag")?.replace(/^W\/|"/g, "") ?? "";
   await io.write(
     entryJson(latin1Decode(key, 0, key.length), {

@@ -5,7 +5,7 @@
  */
 import { type Command, InvalidArgumentError } from "commander";
 import { AnkyloError, type Duration, type Holding, type Lease } from "../../../client/mod.ts";
-import { parseExactJson } from "../../wire/exact_json.ts";
+import { parseExactJson } from "../../formats/exact_json.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, exitCodes, usageError } from "../support/cli_error.ts";
 import { withQuery } from "../support/key_argument.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { verbatimPreference } from "../../wire/preferences.ts";
+import { verbatimPreference } from "../../formats/preferences.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 

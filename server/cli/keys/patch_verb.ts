@@ -4,7 +4,7 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { mergeType, patchType } from "../../wire/forms.ts";
+import { mergeType, patchType } from "../../formats/forms.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { keyBytes, keyPath, withQuery } from "../support/key_argument.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { InvalidArgumentError } from "commander";
-import { parseExactJson } from "../../wire/exact_json.ts";
-import { queueItemCountMax } from "../../wire/limits.ts";
+import { parseExactJson } from "../../formats/exact_json.ts";
+import { queueItemCountMax } from "../../formats/limits.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownValue } from "../support/entry_text.ts";
 import { queryOf, withQuery } from "../support/key_argument.ts";

@@ -4,13 +4,13 @@
  * @module
  */
 import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
-import { contentJson } from "../../wire/entries.ts";
-import { parseExactJson } from "../../wire/exact_json.ts";
+import { contentJson } from "../../formats/entries.ts";
+import { parseExactJson } from "../../formats/exact_json.ts";
 import { isOnLastAttempt } from "../../legacy/queues/last_attempts.ts";
 import { parseRecord, recordKey } from "../../queues/formats/job_keys.ts";
 import { isMarked, openItem, parseItemName } from "../../queues/formats/queue_item.ts";
 import { roleInType } from "../../queues/formats/role_type.ts";
-import { parseVersionstamp, timeText } from "../../wire/times.ts";
+import { parseVersionstamp, timeText } from "../../formats/times.ts";
 import type { EntryFields } from "../support/entry_text.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";
 import type { ServerCalls } from "../support/server_calls.ts";

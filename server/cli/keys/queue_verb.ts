@@ -4,8 +4,8 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { queueItemCountMax } from "../../wire/limits.ts";
-import { parseExactJson } from "../../wire/exact_json.ts";
+import { queueItemCountMax } from "../../formats/limits.ts";
+import { parseExactJson } from "../../formats/exact_json.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownValue, storedBytes } from "../support/entry_text.ts";
@@ -32,7 +32,7 @@ import {
 } from "./queue_jobs.ts";
 import { type ListedJob, listJobs } from "./queue_listing.ts";
 import { actionPathOf, bareName, pathOf } from "./queue_paths.ts";
-import { ageText } from "../../wire/times.ts";
+import { ageText } from "../../formats/times.ts";
 import { yesHelp } from "../support/confirmation.ts";
 import { type StalenessOptions, stalenessQuery, withStaleness } from "./staleness.ts";
 

@@ -9,7 +9,7 @@
  * @module
  */
 import type { Duration, Holding } from "../../../client/mod.ts";
-import { parseDurationMs } from "../../wire/durations.ts";
+import { parseDurationMs } from "../../formats/durations.ts";
 import { withInheritedHangUp } from "../support/hang_up.ts";
 import { signalChild, Watchdog } from "./watchdog.ts";
 

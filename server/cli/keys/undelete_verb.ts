@@ -15,9 +15,9 @@
  */
 import type { Command } from "commander";
 import { latin1Decode } from "../../../storage/env/mod.ts";
-import { storedTypeHeader } from "../../wire/charset.ts";
+import { storedTypeHeader } from "../../formats/charset.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
-import { parseVersionstamp, versionstampText } from "../../wire/times.ts";
+import { parseVersionstamp, versionstampText } from "../../formats/times.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";

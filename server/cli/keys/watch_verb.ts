@@ -17,7 +17,7 @@ import {
 } from "../../../client/mod.ts";
 import { FaultTolerance } from "../../../client/transport.ts";
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
-import { parseExactJson } from "../../wire/exact_json.ts";
+import { parseExactJson } from "../../formats/exact_json.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
 import { CliError, oneLine, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";

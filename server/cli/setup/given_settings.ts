@@ -58,7 +58,7 @@ export async function readGivenSettings(
     },
   });
   const { checkSchedules, readArchives } = await import("../../config/archive_settings.ts");
-  const { openStore } = await import("../../archive/open_store.ts");
+  const { openStore } = await import("../../object_stores/open_store.ts");
   checkSchedules(config, Date.now());
   for (const url of [...readArchives(config).map(({ url }) => url), config.text("follow")]) {
     // This machine's AWS variables say nothing about those of the nodes.

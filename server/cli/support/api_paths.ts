@@ -5,7 +5,7 @@
  * @module
  */
 import type { ApiRoute } from "../../app.ts";
-import type { ClusterVerb } from "../../routes/admin/cluster.ts";
+import type { ClusterVerb } from "../../api/routes/admin/cluster.ts";
 
 export type { ClusterVerb };
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { formatTuple } from "../../wire/tuples.js";
+import { formatTuple } from "../../formats/tuples.js";
 import { utf8Text, valueForm } from "../../node/values.ts";
 import { shorten } from "./output.ts";
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { momentHint, parseMoment, parseTime, parseVersionstamp } from "../../wire/times.ts";
+import { momentHint, parseMoment, parseTime, parseVersionstamp } from "../../formats/times.ts";
 import { usageError } from "./cli_error.ts";
 
 /** A moment that was asked for. */

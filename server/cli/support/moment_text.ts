@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { PastView } from "../../archive/backups_view.ts";
-import { parseTime } from "../../wire/times.ts";
+import type { PastView } from "../../api/archive_tasks/backups_view.ts";
+import { parseTime } from "../../formats/times.ts";
 import { localTimeText, repeatedVersion } from "./moment_argument.ts";
 import { ageText } from "./output.ts";
 

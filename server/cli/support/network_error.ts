@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { proxyNote } from "../../wire/proxy.ts";
+import { proxyNote } from "../../formats/proxy.ts";
 
 const certificateCauses: readonly (readonly [RegExp, string])[] = [
   [

@@ -4,7 +4,7 @@
  * @module
  */
 import { styleText } from "node:util";
-import { isRawNumber } from "../../wire/exact_json.ts";
+import { isRawNumber } from "../../formats/exact_json.ts";
 import type { CliIo } from "../cli_io.ts";
 import { printInPieces } from "./piece_writer.ts";
 import type { WriterNames } from "../../node/mod.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { timeoutMsMax } from "../../wire/limits.ts";
+import { timeoutMsMax } from "../../formats/limits.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "./key_argument.ts";

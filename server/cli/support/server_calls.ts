@@ -29,10 +29,10 @@ import {
 } from "../../../client/transport.ts";
 import { type Clock, SystemClock } from "../../../storage/env/definitions.ts";
 import { serverUrl } from "../../config/values.ts";
-import { parseExactJson } from "../../wire/exact_json.ts";
-import { proxyNote } from "../../wire/proxy.ts";
-import { type Fetch, pooledFetch, trustingFetch } from "../../wire/trusting_fetch.ts";
-import { copyTypesPreference, plainTypesPreference } from "../../wire/preferences.ts";
+import { parseExactJson } from "../../formats/exact_json.ts";
+import { proxyNote } from "../../formats/proxy.ts";
+import { type Fetch, pooledFetch, trustingFetch } from "../../formats/trusting_fetch.ts";
+import { copyTypesPreference, plainTypesPreference } from "../../formats/preferences.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, exitCodes, oneLine, usageError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";

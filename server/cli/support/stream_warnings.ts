@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { streamedWarningOf } from "../../wire/entries.ts";
+import { streamedWarningOf } from "../../formats/entries.ts";
 import type { CliIo } from "../cli_io.ts";
 
 /** Returns a function that examines the JSON of a line or an event, and prints the first warning. */

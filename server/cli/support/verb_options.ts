@@ -13,14 +13,14 @@ import {
   keepText,
   parseDurationMs,
   parseKeepMs,
-} from "../../wire/durations.ts";
-import { momentHint, parseMoment, parseVersionstamp, timeText } from "../../wire/times.ts";
+} from "../../formats/durations.ts";
+import { momentHint, parseMoment, parseVersionstamp, timeText } from "../../formats/times.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { localVersion } from "./moment_argument.ts";
 import type { OutputForm } from "./output.ts";
 import { ServerCalls } from "./server_calls.ts";
-import { parseBoolean } from "../../wire/booleans.ts";
+import { parseBoolean } from "../../formats/booleans.ts";
 
 /** The default address of the server. */
 export const defaultUrl: string = `http://${defaultListenAddress}`;

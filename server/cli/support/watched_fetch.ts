@@ -6,8 +6,8 @@
  * @module
  */
 import type { Liveness, SilenceLimits } from "../../../client/mod.ts";
-import { parseDurationMs } from "../../wire/durations.ts";
-import type { Fetch } from "../../wire/trusting_fetch.ts";
+import { parseDurationMs } from "../../formats/durations.ts";
+import type { Fetch } from "../../formats/trusting_fetch.ts";
 
 /** For a request that another node can serve. */
 export const failoverLimits: SilenceLimits = { probeAfterMs: 1_000, probeMs: 3_000 };

@@ -6,8 +6,8 @@
  */
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { prefixRange } from "../../node/definitions.ts";
-import { isRoleRefusal } from "../../wire/roles.ts";
-import { parseTime, versionstampText } from "../../wire/times.ts";
+import { isRoleRefusal } from "../../formats/roles.ts";
+import { parseTime, versionstampText } from "../../formats/times.ts";
 import type { ArchiveOptions } from "../backup/archive_options.ts";
 import type { ExactEntry } from "../backup/exact_entries.ts";
 import type { KeySelection, PastKeys } from "../backup/past_keys.ts";

@@ -6,7 +6,7 @@
  */
 import { isItemKey } from "../../queues/formats/queue_item.ts";
 import { roleInType } from "../../queues/formats/role_type.ts";
-import { versionstampText } from "../../wire/times.ts";
+import { versionstampText } from "../../formats/times.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { PastWrites } from "../support/responses.ts";
 import type { UndoContext } from "./context.ts";

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { versionstampText } from "../../wire/times.ts";
+import { versionstampText } from "../../formats/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { withQuery } from "../support/key_argument.ts";
 import { localTimeText, readMoment, withLocalTimes } from "../support/moment_argument.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { unknownSite } from "../../node/lifecycle.ts";
-import { keyDetails } from "../../wire/keys.ts";
-import { versionstampText } from "../../wire/times.ts";
+import { keyDetails } from "../../formats/keys.ts";
+import { versionstampText } from "../../formats/times.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";

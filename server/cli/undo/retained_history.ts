@@ -5,7 +5,7 @@
  */
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import type { Origin } from "../../node/mod.ts";
-import { parseTime, parseVersionstamp, versionstampText } from "../../wire/times.ts";
+import { parseTime, parseVersionstamp, versionstampText } from "../../formats/times.ts";
 import { exactEntries } from "../backup/exact_entries.ts";
 import { bulkTimeout } from "../support/bulk_timeout.ts";
 import { CliError } from "../support/cli_error.ts";

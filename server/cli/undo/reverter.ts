@@ -9,10 +9,10 @@
  */
 import type { ItemRole } from "../../node/mod.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
-import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
-import { rolePreference, verbatimPreference } from "../../wire/preferences.ts";
+import { transactionCheckCountMax, ttlMsMin } from "../../formats/limits.ts";
+import { rolePreference, verbatimPreference } from "../../formats/preferences.ts";
 import { roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
-import { versionstampText } from "../../wire/times.ts";
+import { versionstampText } from "../../formats/times.ts";
 import { remainingTtl } from "../import/import_line.ts";
 import { bulkTimeout } from "../support/bulk_timeout.ts";
 import { CliError } from "../support/cli_error.ts";

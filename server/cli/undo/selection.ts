@@ -5,7 +5,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Origin } from "../../node/mod.ts";
-import { parseVersionstamp, versionstampText } from "../../wire/times.ts";
+import { parseVersionstamp, versionstampText } from "../../formats/times.ts";
 
 export const operations = ["put", "delete", "drop", "undo"] as const;
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { prefixRange } from "../../node/definitions.ts";
-import { timeText, versionstampText } from "../../wire/times.ts";
+import { timeText, versionstampText } from "../../formats/times.ts";
 import { type ArchiveOptions, keyFileOptions } from "../backup/archive_options.ts";
 import { findTakenValues } from "../backup/taken_values.ts";
 import type { CliIo } from "../cli_io.ts";

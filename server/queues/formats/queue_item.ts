@@ -23,7 +23,7 @@ import {
   latin1Decode,
   MalformedBytesError,
 } from "../../../storage/env/mod.ts";
-import { parseType } from "../../wire/entries.ts";
+import { parseType } from "../../formats/entries.ts";
 import {
   contentTypeLengthMax,
   jobIdSizeBytesMax,
@@ -34,7 +34,7 @@ import {
   queuePauseMsMax,
   queueUndeliveredCountMax,
   transactionSizeBytesMax,
-} from "../../wire/limits.ts";
+} from "../../formats/limits.ts";
 
 /** The parts of an item's name. */
 export interface ItemName {

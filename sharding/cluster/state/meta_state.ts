@@ -104,7 +104,7 @@ export interface MetaState extends RoleState, RootTokenState {
   readonly windowEnd: number;
   /** Absent until the first token, quota or seal. */
   readonly access?: AccessState;
-  /** Gives unnamed root tokens their IDs (`server/access/token_ids.ts`). Absent until a member has had one. */
+  /** Gives unnamed root tokens their IDs (`server/requests/access/token_ids.ts`). Absent until a member has had one. */
   readonly namingKey?: string;
   /** Absent until a link has needed the log. */
   readonly links?: readonly LinkPosition[];

@@ -4,7 +4,11 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeMessage, encodeMessage, type MessageName } from "../../../server/etcd/messages.ts";
+import {
+  decodeMessage,
+  encodeMessage,
+  type MessageName,
+} from "../../../server/api/etcd/messages.ts";
 import type { Json } from "../../conformance/caller.ts";
 import { GrpcConnection } from "../grpc_connection.ts";
 

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { memory } from "../../../client/memory.ts";
 import { connect } from "../../../client/mod.ts";
-import { versionstampText } from "../../../server/wire/times.ts";
+import { versionstampText } from "../../../server/formats/times.ts";
 import { withConflicts } from "../../support/server/conflicting_app.ts";
 import { lateRank } from "../../support/sharding/conflicting_cluster.ts";
 

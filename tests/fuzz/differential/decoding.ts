@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { crc32 } from "node:zlib";
-import { unpackMessage } from "../../../server/wire/message_pack.ts";
+import { unpackMessage } from "../../../server/formats/message_pack.ts";
 import { type Fields, isComposite } from "./step.ts";
 
 /** Longer strings are replaced with a checksum. Cursors are shorter. */

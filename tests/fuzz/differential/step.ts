@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { packMessage } from "../../../server/wire/message_pack.ts";
+import { packMessage } from "../../../server/formats/message_pack.ts";
 
 /** A JSON object. */
 export type Fields = Record<string, unknown>;

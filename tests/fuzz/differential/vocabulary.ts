@@ -6,7 +6,7 @@
  *
  * @module
  */
-import * as limits from "../../../server/wire/limits.ts";
+import * as limits from "../../../server/formats/limits.ts";
 import type { Dice } from "./dice.ts";
 import type { Delivery, Results } from "./results.ts";
 import { type Fields, namespaceLength } from "./step.ts";

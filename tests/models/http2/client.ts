@@ -6,8 +6,13 @@
  */
 import { equal, fail, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { ErrorCode, Flag, FrameType, Setting } from "../../../server/http2/frames.ts";
-import { setting, windowUpdate } from "../../server/http2/peer.ts";
+import {
+  ErrorCode,
+  Flag,
+  FrameType,
+  Setting,
+} from "../../../server/transport/etcd_http2/frames.ts";
+import { setting, windowUpdate } from "../../server/transport/etcd_http2/peer.ts";
 import { call, encode, fields, type Frame } from "../../server/raw_http2.ts";
 import { bodyPart, checkBodyPart } from "./body.ts";
 import { cancelCode } from "./handler.ts";

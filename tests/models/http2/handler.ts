@@ -4,7 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import type { HttpStream } from "../../../server/http2/stream.ts";
+import type { HttpStream } from "../../../server/transport/etcd_http2/stream.ts";
 import { bodyPart, checkBodyPart } from "./body.ts";
 
 /** The error code CANCEL, which the server itself never sends. */

@@ -4,9 +4,9 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import { ErrorCode, FrameType } from "../../../server/http2/frames.ts";
+import { ErrorCode, FrameType } from "../../../server/transport/etcd_http2/frames.ts";
 import { type Random, SeededRandom } from "../../../storage/env/mod.ts";
-import { zeros } from "../../server/http2/peer.ts";
+import { zeros } from "../../server/transport/etcd_http2/peer.ts";
 import { partSizeBytesMax } from "./body.ts";
 import { type ClientStream, frameSizeBytesMax, windowBytesDefault } from "./client.ts";
 import { cancelCode, type Handler } from "./handler.ts";

@@ -7,9 +7,9 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { ErrorCode } from "../../../server/http2/frames.ts";
-import { MemoryBudget } from "../../../server/http2/memory.ts";
-import { Peer } from "../../server/http2/peer.ts";
+import { ErrorCode } from "../../../server/transport/etcd_http2/frames.ts";
+import { MemoryBudget } from "../../../server/transport/etcd_http2/memory.ts";
+import { Peer } from "../../server/transport/etcd_http2/peer.ts";
 import { partSizeBytesMax } from "./body.ts";
 import { type ClientStream, frameSizeBytesMax, ModelClient, type Windows } from "./client.ts";
 import { cancelCode, Handler } from "./handler.ts";

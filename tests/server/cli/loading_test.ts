@@ -54,7 +54,7 @@ Deno.test("import loads no server, and a node loads no optional part", () => {
 
 Deno.test("an HTTP worker does not load the code that runs or restores a node", () => {
   const loaded = loadedBy("server/threads/front_worker.ts");
-  ok(loaded.has("server/routes/keys/key.ts"));
+  ok(loaded.has("server/api/routes/keys/key.ts"));
   const unused = /^(server\/node\/(lifecycle|node)\.ts|sharding\/(backup\/mod\.ts|router\/))/;
   deepEqual([...loaded].filter(([path]) => unused.test(path)), []);
 });

@@ -1,7 +1,7 @@
 /** Whatever Ankylo prints, it reads back. */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { parseDuration as parseInClient } from "../../../client/core/time.ts";
-import { openStore } from "../../../server/archive/open_store.ts";
+import { openStore } from "../../../server/object_stores/open_store.ts";
 import { localTimeText, readMoment } from "../../../server/cli/support/moment_argument.ts";
 import { momentText } from "../../../server/cli/support/moment_text.ts";
 import { ageText, sizeText } from "../../../server/cli/support/output.ts";
@@ -9,11 +9,11 @@ import * as options from "../../../server/cli/support/verb_options.ts";
 import { formatValue, readConfig } from "../../../server/config/config.ts";
 import { configFields } from "../../../server/config/fields.ts";
 import { formatHostPort, parseHostPort, parseSize } from "../../../server/config/values.ts";
-import * as dashboard from "../../../server/dashboard/core/words.js";
-import { durationText, parseDurationMs } from "../../../server/wire/durations.ts";
-import { moment, ttl } from "../../../server/wire/fields.ts";
-import { ttlMsMax } from "../../../server/wire/limits.ts";
-import { httpDate, timeText, versionstampText } from "../../../server/wire/times.ts";
+import * as dashboard from "../../../server/api/dashboard/core/words.js";
+import { durationText, parseDurationMs } from "../../../server/formats/durations.ts";
+import { moment, ttl } from "../../../server/formats/fields.ts";
+import { ttlMsMax } from "../../../server/formats/limits.ts";
+import { httpDate, timeText, versionstampText } from "../../../server/formats/times.ts";
 import * as fc from "../../support/fast_check.ts";
 
 /** Integers of every magnitude. */

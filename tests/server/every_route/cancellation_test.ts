@@ -3,14 +3,14 @@
  *
  * @module
  */
-import type { RouteDescription } from "../../../server/middleware/route.ts";
+import type { RouteDescription } from "../../../server/requests/exchange/route.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { escaped, rootToken } from "../../conformance/caller.ts";
 import { Nodes } from "../../conformance/nodes.ts";
 import { heldByRunningNode } from "../../support/held_resources.ts";
 import { untilReleased } from "../../support/leak_check.ts";
 import { combinations, isLongRun, testSeed } from "../../support/share.ts";
-import { textKey } from "../kv_connect/kv_client.ts";
+import { textKey } from "../api/kv_connect/kv_client.ts";
 import { cancelMethods, cancelPoints, sendAndCancel } from "./cancelling_client.ts";
 import { type PlantedNode, plantedNode, plantLease, writeKeys } from "./planted_node.ts";
 import { etcdLeaseId } from "./protobuf_requests.ts";

@@ -10,7 +10,7 @@ import { SeededRandom } from "../../../storage/env/mod.ts";
 import { Caller, until } from "../../conformance/caller.ts";
 import { Nodes } from "../../conformance/nodes.ts";
 import { isLongRun, isSweep, testSeed } from "../../support/share.ts";
-import { grant } from "../access/made_tokens.ts";
+import { grant } from "../requests/access/made_tokens.ts";
 import { areasIn } from "./markers.ts";
 import { heatKeys, type PlantedNode, plantedNode, plantLease, writeKeys } from "./planted_node.ts";
 import { etcdLeaseId } from "./protobuf_requests.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import type { RouteDescription } from "../../../server/middleware/route.ts";
+import type { RouteDescription } from "../../../server/requests/exchange/route.ts";
 import { Node } from "../../../server/node/node.ts";
-import { RequestServer } from "../../../server/pipeline/request_server.ts";
+import { RequestServer } from "../../../server/requests/pipeline/request_server.ts";
 import {
   type Caller,
   errorOf,
@@ -17,8 +17,8 @@ import {
 } from "../../conformance/caller.ts";
 import type { Nodes } from "../../conformance/nodes.ts";
 import { type Pipeline, pipelineObservers } from "../../support/held_resources.ts";
-import { Gateway } from "../etcd/gateway_client.ts";
-import { textKey } from "../kv_connect/kv_client.ts";
+import { Gateway } from "../api/etcd/gateway_client.ts";
+import { textKey } from "../api/kv_connect/kv_client.ts";
 import { areas, areasIn, border, markerOf } from "./markers.ts";
 
 export interface PlantedNode {

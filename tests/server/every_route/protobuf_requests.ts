@@ -5,16 +5,16 @@
  */
 import { ok } from "node:assert/strict";
 import { type DescField, type DescMessage, ScalarType } from "npm:@bufbuild/protobuf@2.17.0";
-import { framed } from "../../../server/etcd/call.ts";
+import { framed } from "../../../server/api/etcd/call.ts";
 import {
   encodeMessage,
   messageJson,
   type MessageName,
   schemaOf,
-} from "../../../server/etcd/messages.ts";
-import type { RouteDescription } from "../../../server/middleware/route.ts";
+} from "../../../server/api/etcd/messages.ts";
+import type { RouteDescription } from "../../../server/requests/exchange/route.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
-import { message, textKey } from "../kv_connect/kv_client.ts";
+import { message, textKey } from "../api/kv_connect/kv_client.ts";
 import type { GeneratedRequest, Vocabulary } from "./vocabulary.ts";
 
 /** The etcd ID of the lease that requests name most often. */

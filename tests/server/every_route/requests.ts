@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { RouteDescription } from "../../../server/middleware/route.ts";
-import { examples } from "../../../server/openapi/examples.ts";
-import { type Parameter, parametersOf } from "../../../server/openapi/parameters.ts";
-import { mediaTypes } from "../../../server/wire/forms.ts";
+import type { RouteDescription } from "../../../server/requests/exchange/route.ts";
+import { examples } from "../../../server/api/openapi/examples.ts";
+import { type Parameter, parametersOf } from "../../../server/api/openapi/parameters.ts";
+import { mediaTypes } from "../../../server/formats/forms.ts";
 import type { Json } from "../../conformance/caller.ts";
 import { etcdRequests, kvConnectRequests } from "./protobuf_requests.ts";
 import { type GeneratedRequest, preferValues, type Vocabulary } from "./vocabulary.ts";

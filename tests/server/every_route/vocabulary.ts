@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { JsonSchema } from "../../../server/wire/fields.ts";
-import * as preferences from "../../../server/wire/preferences.ts";
+import type { JsonSchema } from "../../../server/formats/fields.ts";
+import * as preferences from "../../../server/formats/preferences.ts";
 import { itemRoles } from "../../../sharding/shard/model/item_role.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { Known } from "./planted_node.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import { unpackMessage } from "../../../server/wire/message_pack.ts";
+import { unpackMessage } from "../../../server/formats/message_pack.ts";
 import { decodeMessage, encodeMessage, type PageKey } from "../../../server/links/message.ts";
 
 const name = { identity: 5, version: 9, isAmount: false };

@@ -14,7 +14,7 @@ import {
 import { jobSampleMs } from "../../../server/node/job_monitor.ts";
 import { jobFailureMs } from "../../../server/node/background_jobs.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
-import { jobProblems } from "../../../server/routes/monitoring/overview_background.ts";
+import { jobProblems } from "../../../server/api/routes/monitoring/overview_background.ts";
 import type { FaultRule } from "../../sim/disk/disk_faults.ts";
 import { ArchivedCluster, type ArchivedOptions } from "../backup/archive_fixture.ts";
 

@@ -21,10 +21,10 @@ import {
   putText,
   transaction,
 } from "../../support/sharding/entry_building.ts";
-import { TokenNaming } from "../../../server/access/token_naming.ts";
+import { TokenNaming } from "../../../server/requests/access/token_naming.ts";
 import { dataDirectory } from "../../sim/node/single_node.ts";
 import type { MetaProposer } from "../../../sharding/backup/mod.ts";
-import { Audited } from "../access/audit_fixture.ts";
+import { Audited } from "../requests/access/audit_fixture.ts";
 import { ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";
 import { keysOf, LinkedClusters } from "../links/linked_clusters.ts";
 import { breakDisks, expectProblem, openNodes, store, type Watched } from "./failing_jobs.ts";

@@ -8,7 +8,7 @@ import { freePorts } from "../../support/free_ports.ts";
 import { harness, idleNode } from "../../support/server/harness.ts";
 import { isLongRun } from "../../support/share.ts";
 import { cliAt, withNode } from "../cli/harness.ts";
-import { withKv } from "../kv_connect/kv_client.ts";
+import { withKv } from "../api/kv_connect/kv_client.ts";
 import { RunningNode, until } from "./running_node.ts";
 
 const path = "/v1/admin/cluster/settings";

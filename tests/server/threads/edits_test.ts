@@ -3,7 +3,7 @@ import { createServer, readConfig } from "../../../server/mod.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { freePorts } from "../../support/free_ports.ts";
 import { isLongRun } from "../../support/share.ts";
-import { PatchClient } from "../routes/keys/patch_client.ts";
+import { PatchClient } from "../api/routes/keys/patch_client.ts";
 
 Deno.test(
   "Edits maintain an index across data threads and HTTP workers",

@@ -1,5 +1,5 @@
 import { deepStrictEqual, equal, ok, rejects } from "node:assert/strict";
-import { RequestError } from "../../../server/wire/errors.ts";
+import { RequestError } from "../../../server/formats/errors.ts";
 import type { Command, Database, QueryOptions } from "../../../server/node/mod.ts";
 import { commandOfOperation, footprint, ShardError } from "../../../server/node/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";

@@ -4,13 +4,13 @@
  * @module
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { commonMemory, Commons } from "../../../server/http/commons.ts";
+import { commonMemory, Commons } from "../../../server/requests/context/commons.ts";
 import { autoFrontCount } from "../../../server/threads/front_count.ts";
 import { simulatorFlags } from "../../gate/test_run.ts";
 import { environmentOf, variablesOf } from "../../support/run_settings.ts";
 import { isSweep, testSeed, withShare } from "../../support/share.ts";
-import { Audited } from "../access/audit_fixture.ts";
-import { grant } from "../access/made_tokens.ts";
+import { Audited } from "../requests/access/audit_fixture.ts";
+import { grant } from "../requests/access/made_tokens.ts";
 import { withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, problem, put } from "../../support/server/harness.ts";
 import { ManualClock } from "../../support/manual_clock.ts";
@@ -237,7 +237,10 @@ Deno.test(
   "the tests of the process and its listener pass with fronts",
   { ignore: !isSweep },
   withShare({ few: 1, sweep: Infinity }, async (share) => {
-    const paths = ["tests/server/main_test.ts", "tests/server/http/api_listener_test.ts"];
+    const paths = [
+      "tests/server/main_test.ts",
+      "tests/server/transport/http_listener/api_listener_test.ts",
+    ];
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);
   }),
 );

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { FrontWatches, type QueueOptions } from "../../../server/threads/front_watches.ts";
-import { Port, portEnds } from "../../../server/channels/port.ts";
-import { Ring } from "../../../server/channels/ring.ts";
+import { Port, portEnds } from "../../../server/transport/thread_channels/port.ts";
+import { Ring } from "../../../server/transport/thread_channels/ring.ts";
 import { serveWatches } from "../../../server/threads/served_watches.ts";
 import {
   prefixRange,

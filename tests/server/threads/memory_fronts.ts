@@ -3,12 +3,12 @@
  *
  * @module
  */
-import type { Handler } from "../../../server/middleware/page_access.ts";
-import type { RequestServer } from "../../../server/pipeline/request_server.ts";
-import type { Commons } from "../../../server/http/commons.ts";
+import type { Handler } from "../../../server/requests/exchange/page_access.ts";
+import type { RequestServer } from "../../../server/requests/pipeline/request_server.ts";
+import type { Commons } from "../../../server/requests/context/commons.ts";
 import { Front } from "../../../server/threads/front.ts";
 import { FrontHost } from "../../../server/threads/front_host.ts";
-import { Port, portEnds } from "../../../server/channels/port.ts";
+import { Port, portEnds } from "../../../server/transport/thread_channels/port.ts";
 import { serveDatabase } from "../../../server/threads/served_database.ts";
 import type { Database } from "../../../server/node/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";

@@ -12,12 +12,19 @@ import { closeMemoryFronts } from "./memory_fronts.ts";
 
 Deno.test.afterEach(closeMemoryFronts);
 
-const folders = ["routes", "middleware", "access", "admission", "forwarding", "kv_connect"];
+const folders = [
+  "api/routes",
+  "requests/exchange",
+  "requests/access",
+  "requests/admission",
+  "requests/forwarding",
+  "api/kv_connect",
+];
 await loadTests(
   Deno.args.length > 0 ? Deno.args : [
     ...folders.flatMap((folder) => testFiles(`tests/server/${folder}`)),
-    ...["app", "api", "http_semantics", "openapi/written_json", "telemetry/metrics"].map((name) =>
-      `tests/server/${name}_test.ts`
-    ),
+    ...["app", "api", "http_semantics", "api/openapi/written_json", "telemetry/metrics"].map((
+      name,
+    ) => `tests/server/${name}_test.ts`),
   ],
 );

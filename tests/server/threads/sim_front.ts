@@ -4,7 +4,7 @@
  * @module
  */
 import { FrontDatabase } from "../../../server/threads/front_database.ts";
-import { Port, portEnds } from "../../../server/channels/port.ts";
+import { Port, portEnds } from "../../../server/transport/thread_channels/port.ts";
 import { serveDatabase, type ServedConfig } from "../../../server/threads/served_database.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 

@@ -10,7 +10,7 @@ import type { Mutation } from "../../../sharding/shard/commands/mutation.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { ArchivedCluster, target, TestStore } from "../../server/backup/archive_fixture.ts";
 import { LinkedClusters } from "../../server/links/linked_clusters.ts";
-import { PatchClient } from "../../server/routes/keys/patch_client.ts";
+import { PatchClient } from "../../server/api/routes/keys/patch_client.ts";
 import { application } from "../../support/server/application.ts";
 import { harness, idleNode } from "../../support/server/harness.ts";
 import { putJson, transaction } from "../../support/sharding/entry_building.ts";

@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { parseTime } from "../../../server/wire/times.ts";
+import { parseTime } from "../../../server/formats/times.ts";
 import { scanToLimit } from "../checkers/scan_to_limit.ts";
 import type { SimMember } from "../cluster/sim_member.ts";
 import { drawOne } from "../configuration/configuration.ts";

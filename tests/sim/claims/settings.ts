@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { versionstampText } from "../../../server/wire/times.ts";
+import { versionstampText } from "../../../server/formats/times.ts";
 import { drawOne } from "../configuration/configuration.ts";
 import { SiteClients } from "../switchover/site_clients.ts";
 import { acceptLayout, expectGreen } from "./green.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parseVersionstamp } from "../../../server/wire/times.ts";
+import { parseVersionstamp } from "../../../server/formats/times.ts";
 import { type Random, withTimeLimit } from "../../../storage/env/mod.ts";
 import { drawOne } from "../configuration/configuration.ts";
 import { SiteClients } from "../switchover/site_clients.ts";

@@ -4,11 +4,15 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import { etcdHandler } from "../../../server/etcd/service.ts";
-import { type AppConfig, appConfig, type NodeView } from "../../../server/http/context.ts";
-import type { Handler } from "../../../server/middleware/page_access.ts";
+import { etcdHandler } from "../../../server/api/etcd/service.ts";
+import {
+  type AppConfig,
+  appConfig,
+  type NodeView,
+} from "../../../server/requests/context/context.ts";
+import type { Handler } from "../../../server/requests/exchange/page_access.ts";
 import type { Node } from "../../../server/node/mod.ts";
-import { RequestServer } from "../../../server/pipeline/request_server.ts";
+import { RequestServer } from "../../../server/requests/pipeline/request_server.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import type { Json } from "../../conformance/caller.ts";
 import type { SimMember } from "./sim_member.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { latin1Bytes, SeededRandom } from "../../../storage/env/mod.ts";
-import { Responses } from "../../server/etcd/gateway_client.ts";
+import { Responses } from "../../server/api/etcd/gateway_client.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { EtcdPorts } from "./etcd_ports.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";

@@ -7,9 +7,9 @@
  * @module
  */
 import { buildApp } from "../../../server/app.ts";
-import { type AppConfig, appConfig } from "../../../server/http/context.ts";
+import { type AppConfig, appConfig } from "../../../server/requests/context/context.ts";
 import type { Node } from "../../../server/node/mod.ts";
-import { RequestServer } from "../../../server/pipeline/request_server.ts";
+import { RequestServer } from "../../../server/requests/pipeline/request_server.ts";
 import type { Clock, Logger, Random } from "../../../storage/env/mod.ts";
 import { openScratch } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { timeText } from "../../../server/wire/times.ts";
+import { timeText } from "../../../server/formats/times.ts";
 import { wasAdded } from "../shards/queue_history.ts";
 import type { Job } from "../shards/queue_history_types.ts";
 import { backoffMs, type Queue, type QueueLedger } from "./queue_ledger.ts";

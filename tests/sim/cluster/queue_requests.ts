@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parseTime, parseVersionstamp } from "../../../server/wire/times.ts";
+import { parseTime, parseVersionstamp } from "../../../server/formats/times.ts";
 import { type ClusterStage, sleep } from "./cluster_clients.ts";
 import { type Broken, HttpConnections, type HttpDoor, type HttpRequest } from "./http_door.ts";
 

@@ -27,8 +27,11 @@ import { type CommonOptions, drawNodeOptions } from "../configuration/configurat
 import { MemberClock } from "./member_clock.ts";
 import { type HttpDoor, openDoor } from "./http_door.ts";
 import type { SimNetwork, SimTransport } from "./sim_network.ts";
-import { RootTokens } from "../../../server/access/root_tokens.ts";
-import { TokenNaming, type TokenNamingConfig } from "../../../server/access/token_naming.ts";
+import { RootTokens } from "../../../server/requests/access/root_tokens.ts";
+import {
+  TokenNaming,
+  type TokenNamingConfig,
+} from "../../../server/requests/access/token_naming.ts";
 import type { AccessToken } from "../../../server/config/credentials.ts";
 import { shardProgress } from "../../support/server/node_inspection.ts";
 

@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
-import { Responses } from "../../server/etcd/gateway_client.ts";
+import { Responses } from "../../server/api/etcd/gateway_client.ts";
 import { EtcdPorts } from "./etcd_ports.ts";
 import { LeaseCluster } from "./leases/lease_cluster.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";

@@ -7,7 +7,7 @@ import { fail, ok } from "node:assert/strict";
 import { AnkyloError } from "../../../client/mod.ts";
 import type { Atomic, Client } from "../../../client/types.ts";
 import type { Command, Mutation } from "../../../server/node/mod.ts";
-import { versionstampText } from "../../../server/wire/times.ts";
+import { versionstampText } from "../../../server/formats/times.ts";
 import { versionOf } from "../switchover/ledger.ts";
 
 /** The version of a commit, or why there is none. */

@@ -14,7 +14,7 @@ import type { UndoContext } from "../../../server/cli/undo/context.ts";
 import { planUndo } from "../../../server/cli/undo/plan.ts";
 import { Reverter } from "../../../server/cli/undo/reverter.ts";
 import type { Mutation } from "../../../server/node/mod.ts";
-import { versionstampText } from "../../../server/wire/times.ts";
+import { versionstampText } from "../../../server/formats/times.ts";
 import { drawOne } from "../configuration/configuration.ts";
 import { SimClock } from "../time/sim_clock.ts";
 import { Application } from "./application.ts";

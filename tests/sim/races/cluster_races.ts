@@ -7,7 +7,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { recoverQuorum } from "../../../server/node/lifecycle.ts";
 import type { ShardView } from "../../../sharding/cluster/state/member.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { Audited } from "../../server/access/audit_fixture.ts";
+import { Audited } from "../../server/requests/access/audit_fixture.ts";
 import { openNodes } from "../../server/node/failing_jobs.ts";
 import { staleSurvivor } from "../../server/node/stale_survivor.ts";
 import { join } from "../../sharding/router/placed_cluster.ts";

@@ -88,8 +88,8 @@ export const queueMaintenanceRaces: readonly string[] = [
 
 /** Source that handles checks for a client's request, or evaluates them. A new folder or file is not exempt. */
 const requestPaths: readonly RegExp[] = [
-  /^server\/(cli|dashboard|etcd|kv_connect|openapi|routes|wire)\//,
-  /^server\/access\/gate\.ts$/,
+  /^server\/(cli|formats|api\/(dashboard|etcd|kv_connect|openapi|routes))\//,
+  /^server\/requests\/access\/gate\.ts$/,
   /^server\/queues\/(acknowledgement|adoption|deliveries|enqueue|id_changes|leasing|moves|store|transaction)\.ts$/,
   /^sharding\/router\//,
   /^sharding\/shard\/(commands|model|reads|writes)\//,

@@ -4,7 +4,10 @@
  * @module
  */
 import { type Client, connect, type ConnectOptions } from "../../../client/mod.ts";
-import { TokenNaming, type TokenNamingConfig } from "../../../server/access/token_naming.ts";
+import {
+  TokenNaming,
+  type TokenNamingConfig,
+} from "../../../server/requests/access/token_naming.ts";
 import type { AccessToken } from "../../../server/config/credentials.ts";
 import { type Random, silentLogger } from "../../../storage/env/mod.ts";
 import type { SimMember } from "../../sharding/cluster/sim_members.ts";

@@ -13,7 +13,7 @@ import type { UndoContext } from "../../../server/cli/undo/context.ts";
 import { planUndo, type UndoPlan } from "../../../server/cli/undo/plan.ts";
 import { Reverter } from "../../../server/cli/undo/reverter.ts";
 import type { UndoRequest } from "../../../server/cli/undo/selection.ts";
-import { versionstampText } from "../../../server/wire/times.ts";
+import { versionstampText } from "../../../server/formats/times.ts";
 import { Pair } from "../../server/backup/switchover/pair.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal, fail, rejects } from "node:assert/strict";
-import { readBackups } from "../../../server/archive/backups_view.ts";
+import { readBackups } from "../../../server/api/archive_tasks/backups_view.ts";
 import {
   createLongTermBackup,
   deleteRestorePoint,

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { commonMemory, Commons } from "../../../server/http/commons.ts";
+import { commonMemory, Commons } from "../../../server/requests/context/commons.ts";
 import {
   MemoryPool,
   type PoolOptions,

@@ -5,11 +5,11 @@
  */
 import type { Hono } from "npm:hono@5.0.9";
 import { buildApp } from "../../../server/app.ts";
-import type { AppContext, WorkerContext } from "../../../server/http/context.ts";
-import type { Handler } from "../../../server/middleware/page_access.ts";
-import { RequestServer } from "../../../server/pipeline/request_server.ts";
-import type { RequestPipeline } from "../../../server/pipeline/serve.ts";
-import { commonMemory, Commons } from "../../../server/http/commons.ts";
+import type { AppContext, WorkerContext } from "../../../server/requests/context/context.ts";
+import type { Handler } from "../../../server/requests/exchange/page_access.ts";
+import { RequestServer } from "../../../server/requests/pipeline/request_server.ts";
+import type { RequestPipeline } from "../../../server/requests/pipeline/serve.ts";
+import { commonMemory, Commons } from "../../../server/requests/context/commons.ts";
 import { MemoryFronts } from "../../server/threads/memory_fronts.ts";
 import "../leak_check.ts";
 

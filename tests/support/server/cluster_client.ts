@@ -4,7 +4,7 @@
  * @module
  */
 import { ConsensusError } from "../../../consensus/mod.ts";
-import type { AppContext } from "../../../server/http/context.ts";
+import type { AppContext } from "../../../server/requests/context/context.ts";
 import { GroupCalls } from "../../../sharding/shard/rpc/group_calls.ts";
 import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";

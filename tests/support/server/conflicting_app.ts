@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { appConfig } from "../../../server/http/context.ts";
+import { appConfig } from "../../../server/requests/context/context.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { ConflictingCluster } from "../sharding/conflicting_cluster.ts";
 import { application } from "./application.ts";

@@ -10,7 +10,7 @@ import {
   appConfig,
   type AppContext,
   type NodeView,
-} from "../../../server/http/context.ts";
+} from "../../../server/requests/context/context.ts";
 import {
   type ArchiveAdmin,
   type LinkAdmin,

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Hono } from "npm:hono@5.0.9";
-import { appConfig } from "../../../server/http/context.ts";
+import { appConfig } from "../../../server/requests/context/context.ts";
 import { Node } from "../../../server/node/lifecycle.ts";
 import { openScratch } from "../../../server/node/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";

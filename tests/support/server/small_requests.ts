@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { message } from "../../server/kv_connect/kv_client.ts";
+import { message } from "../../server/api/kv_connect/kv_client.ts";
 
 /** A request without its host and its token. */
 export interface PlainRequest {

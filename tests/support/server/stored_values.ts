@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { isValidJson } from "../../../server/wire/json_validity.ts";
-import { verbatimPreference } from "../../../server/wire/preferences.ts";
+import { isValidJson } from "../../../server/formats/json_validity.ts";
+import { verbatimPreference } from "../../../server/formats/preferences.ts";
 
 /** Returns the headers of a `PUT` that stores the body. */
 export function storingHeaders(body: BodyInit, type: string): Record<string, string> {

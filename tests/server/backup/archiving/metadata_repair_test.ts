@@ -1,7 +1,10 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import { runArchiveTask, type TaskTools } from "../../../../server/archive/archive_tasks.ts";
-import { verificationFailure } from "../../../../server/archive/verification_failure.ts";
+import {
+  runArchiveTask,
+  type TaskTools,
+} from "../../../../server/api/archive_tasks/archive_tasks.ts";
+import { verificationFailure } from "../../../../server/api/archive_tasks/verification_failure.ts";
 import { readArchivedPolicy } from "../../../../server/backup/policy/archived_policy.ts";
 import { readConfiguration } from "../../../../server/backup/restore/archived_configuration.ts";
 import { resolveSource } from "../../../../server/backup/restore/resolved_source.ts";

@@ -2,10 +2,10 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { WindowVerdict } from "../../../../server/backup/archiving/archive_admin.ts";
 import { withRecentUploads } from "../../../../server/backup/archiving/recent_uploads.ts";
 import type { ClusterControl } from "../../../../server/node/admin/control.ts";
-import { runArchiveTask } from "../../../../server/archive/archive_tasks.ts";
-import type { VerifyingCluster } from "../../../../server/archive/verification.ts";
-import { verificationFailure } from "../../../../server/archive/verification_failure.ts";
-import { expireManually } from "../../../../server/archive/manual_expiry.ts";
+import { runArchiveTask } from "../../../../server/api/archive_tasks/archive_tasks.ts";
+import type { VerifyingCluster } from "../../../../server/api/archive_tasks/verification.ts";
+import { verificationFailure } from "../../../../server/api/archive_tasks/verification_failure.ts";
+import { expireManually } from "../../../../server/api/archive_tasks/manual_expiry.ts";
 import {
   ArchiveError,
   damagedCountMax,

@@ -7,9 +7,9 @@ import { takeBaseBackup } from "../../../../server/backup/archiving/base_backup.
 import { placeTime } from "../../../../server/cli/backup/archive_clock.ts";
 import { findMoment } from "../../../../server/cli/backup/archive_moment.ts";
 import type { TimelineInventory } from "../../../../server/node/mod.ts";
-import { timeText, versionstampText } from "../../../../server/wire/times.ts";
-import { versionOfMoment } from "../../../../server/wire/wall_times.ts";
-import { givenMoment } from "../../../../server/wire/fields.ts";
+import { timeText, versionstampText } from "../../../../server/formats/times.ts";
+import { versionOfMoment } from "../../../../server/formats/wall_times.ts";
+import { givenMoment } from "../../../../server/formats/fields.ts";
 import { withSelectedLogs } from "../../../../storage/mod.ts";
 import { ArchivedCluster } from "../archive_fixture.ts";
 import { DrivenArchive } from "../driven_archive.ts";

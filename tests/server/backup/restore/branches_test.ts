@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { runArchiveTask } from "../../../../server/archive/archive_tasks.ts";
+import { runArchiveTask } from "../../../../server/api/archive_tasks/archive_tasks.ts";
 import { findMoment } from "../../../../server/cli/backup/archive_moment.ts";
 import { archivedKeys } from "../../../../server/backup/restore/archived_keys.ts";
 import { EncryptedStore } from "../../../../storage/archive/encrypted_store.ts";

@@ -32,7 +32,7 @@ import { ArchivedCluster, target, TestStore } from "../archive_fixture.ts";
 import { folder, HandArchive, write } from "../hand_archive.ts";
 import { application } from "../../../support/server/application.ts";
 import { harness } from "../../../support/server/harness.ts";
-import { versionstampText } from "../../../../server/wire/times.ts";
+import { versionstampText } from "../../../../server/formats/times.ts";
 import { isSweep, withShare } from "../../../support/share.ts";
 
 const second = 1_000_000;

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { namingKeyOf } from "../../../../server/access/token_ids.ts";
+import { namingKeyOf } from "../../../../server/requests/access/token_ids.ts";
 import { restoredMetaState } from "../../../../sharding/cluster/state/meta_state.ts";
 import {
   neverArchived,

@@ -6,7 +6,7 @@ import { SiteClients, urlsOf } from "../../../sim/switchover/site_clients.ts";
 import { archiveUrl, type Site, Sites } from "../../../sim/switchover/sites.ts";
 import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
 import { isLongRun } from "../../../support/share.ts";
-import { message, textKey } from "../../kv_connect/kv_client.ts";
+import { message, textKey } from "../../api/kv_connect/kv_client.ts";
 import { promote } from "../fencing/failover.ts";
 import { checkIndexes, commit, eventsOf, openPair, switchOver } from "./continuity_fixture.ts";
 

@@ -1,11 +1,11 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { reaches } from "../../../../server/access/audit_seals.ts";
+import { reaches } from "../../../../server/requests/access/audit_seals.ts";
 import { createServer, readConfig, type Server } from "../../../../server/mod.ts";
 import { loneIdentity, writeIdentity } from "../../../../sharding/cluster/directory/identity.ts";
 import { plainLayout } from "../../../../sharding/cluster/state/shard_layout.ts";
 import { DenoDisk, silentLogger } from "../../../../storage/env/mod.ts";
-import { Audited } from "../../access/audit_fixture.ts";
+import { Audited } from "../../requests/access/audit_fixture.ts";
 import { cli, smallNode } from "../harness.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 

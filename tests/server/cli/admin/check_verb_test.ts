@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { indexCheckObject } from "../../../../server/routes/admin/indexes.ts";
+import { indexCheckObject } from "../../../../server/api/routes/admin/indexes.ts";
 import type { DeclaredIndex } from "../../../../server/node/mod.ts";
 import { cli, withNode, withStub } from "../harness.ts";
 import { spawnServe } from "../../../support/server_process.ts";

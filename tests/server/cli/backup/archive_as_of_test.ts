@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { openStore } from "../../../../server/archive/open_store.ts";
+import { openStore } from "../../../../server/object_stores/open_store.ts";
 import { checkRecovery, damages } from "../../../suites/versioned_bucket_suite.ts";
-import { environment, grantsOf, MockBucket } from "../../archive/mock_bucket.ts";
+import { environment, grantsOf, MockBucket } from "../../object_stores/mock_bucket.ts";
 import { cli } from "../harness.ts";
 
 for (const damage of damages) {

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { versionstampText } from "../../../../server/wire/times.ts";
+import { versionstampText } from "../../../../server/formats/times.ts";
 import { DenoDisk } from "../../../../storage/env/mod.ts";
 import { HandArchive, write } from "../../backup/hand_archive.ts";
 import { cli } from "../harness.ts";

@@ -1,11 +1,11 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { cpSync } from "node:fs";
-import { openStore } from "../../../../server/archive/open_store.ts";
+import { openStore } from "../../../../server/object_stores/open_store.ts";
 import { requestSurvey, timelineOf } from "../../../../storage/mod.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
 import { exportCredentials } from "../../../support/s3_policies.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
-import { environment, grantsOf, MockBucket } from "../../archive/mock_bucket.ts";
+import { environment, grantsOf, MockBucket } from "../../object_stores/mock_bucket.ts";
 import { cli, type RunVerb, withNode, withStub } from "../harness.ts";
 
 function filesIn(directory: string): string[] {

@@ -1,10 +1,10 @@
 import { equal, rejects } from "node:assert/strict";
 import { findMoment } from "../../../../server/cli/backup/archive_moment.ts";
 import { localTimeText } from "../../../../server/cli/support/moment_argument.ts";
-import { versionstampText } from "../../../../server/wire/times.ts";
+import { versionstampText } from "../../../../server/formats/times.ts";
 import { FolderStore, putRestorePoint, segmentName } from "../../../../storage/mod.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
-import { manifestOf } from "../../archive/archive_fixture.ts";
+import { manifestOf } from "../../api/archive_tasks/archive_fixture.ts";
 import { folder, HandArchive, write } from "../../backup/hand_archive.ts";
 
 const start = (Date.now() - 3_600_000) * 1_000;

@@ -2,7 +2,7 @@ import { deepEqual, equal, match } from "node:assert/strict";
 import { DenoDisk } from "../../../../storage/env/mod.ts";
 import { segmentName } from "../../../../storage/mod.ts";
 import { HandArchive, write } from "../../backup/hand_archive.ts";
-import { smallArchive } from "../../archive/archive_fixture.ts";
+import { smallArchive } from "../../api/archive_tasks/archive_fixture.ts";
 import { cli, withStub } from "../harness.ts";
 
 async function withArchive(test: (url: string) => Promise<void>): Promise<void> {

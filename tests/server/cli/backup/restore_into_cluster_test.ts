@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { restoreIntoCluster } from "../../../../server/cli/backup/restore_into_cluster.ts";
-import { timeText } from "../../../../server/wire/times.ts";
+import { timeText } from "../../../../server/formats/times.ts";
 import { versionMax } from "../../../../storage/mod.ts";
 import { DenoDisk } from "../../../../storage/env/mod.ts";
 import { HandArchive, write } from "../../backup/hand_archive.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { runCli } from "../../../../server/cli/run.ts";
-import { parseVersionstamp, timeText } from "../../../../server/wire/times.ts";
+import { parseVersionstamp, timeText } from "../../../../server/formats/times.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
 import { isLongRun, isSweep } from "../../../support/share.ts";
 import { cli, fakeIo, type RunVerb, withNode } from "../harness.ts";

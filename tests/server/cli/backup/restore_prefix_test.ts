@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { parseVersionstamp, timeText } from "../../../../server/wire/times.ts";
+import { parseVersionstamp, timeText } from "../../../../server/formats/times.ts";
 import { DenoDisk } from "../../../../storage/env/mod.ts";
 import { keySizeBytesMax } from "../../../../storage/mod.ts";
 import { HandArchive, write } from "../../backup/hand_archive.ts";

@@ -3,7 +3,7 @@ import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { connect } from "../../../../client/mod.ts";
 import project from "../../../../deno.json" with { type: "json" };
-import { bucketVariables, openStore } from "../../../../server/archive/open_store.ts";
+import { bucketVariables, openStore } from "../../../../server/object_stores/open_store.ts";
 import { flagOf } from "../../../../server/config/field.ts";
 import { configFields } from "../../../../server/config/fields.ts";
 import { freePorts } from "../../../support/free_ports.ts";

@@ -3,8 +3,8 @@ import type { Top } from "../../../../server/cli/support/responses.ts";
 import { Caller, rootToken, until } from "../../../conformance/caller.ts";
 import { Nodes } from "../../../conformance/nodes.ts";
 import { isLongRun } from "../../../support/share.ts";
-import { Gateway, prefix } from "../../etcd/gateway_client.ts";
-import { message, textKey } from "../../kv_connect/kv_client.ts";
+import { Gateway, prefix } from "../../api/etcd/gateway_client.ts";
+import { message, textKey } from "../../api/kv_connect/kv_client.ts";
 import { withNode, withStub } from "../harness.ts";
 
 const orderCount = 2_000;

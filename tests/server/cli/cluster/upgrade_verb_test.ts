@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { protocolVersionMax } from "../../../../consensus/mod.ts";
 import { createServer, readConfig } from "../../../../server/mod.ts";
-import { productVersion } from "../../../../server/wire/version.ts";
+import { productVersion } from "../../../../server/formats/version.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
 import { isSweep } from "../../../support/share.ts";

@@ -1,13 +1,13 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { textCellJson } from "../../../../server/cli/import/column_cells.ts";
-import { entriesCsv } from "../../../../server/dashboard/core/result_columns.js";
+import { entriesCsv } from "../../../../server/api/dashboard/core/result_columns.js";
 import {
   guardFormulas,
   guardJson,
   headerOf,
   headerSegments,
-} from "../../../../server/wire/column_cells.js";
+} from "../../../../server/formats/column_cells.js";
 import { fieldText } from "../../../../sharding/shard/documents/language.ts";
 import * as fc from "../../../support/fast_check.ts";
 import { preview } from "./preview.ts";

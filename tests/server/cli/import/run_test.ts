@@ -3,7 +3,7 @@ import { DatabaseSync } from "node:sqlite";
 import { gzipSync } from "node:zlib";
 import { until } from "../../../bench/ankylo_node.ts";
 import { isLongRun } from "../../../support/share.ts";
-import { openKv } from "../../kv_connect/kv_client.ts";
+import { openKv } from "../../api/kv_connect/kv_client.ts";
 import { withNode } from "../harness.ts";
 import { launcherFlags } from "../../../support/command_process.ts";
 

@@ -6,7 +6,7 @@ import {
   percentEncode,
   queryOf,
 } from "../../../../server/cli/support/key_argument.ts";
-import { percentDecode } from "../../../../server/wire/url.ts";
+import { percentDecode } from "../../../../server/formats/url.ts";
 import { anyText } from "../../../support/server/any_text.ts";
 import * as fc from "../../../support/fast_check.ts";
 

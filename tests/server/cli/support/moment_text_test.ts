@@ -1,7 +1,7 @@
 import { equal, match } from "node:assert/strict";
 import { readMoment } from "../../../../server/cli/support/moment_argument.ts";
 import { momentText, reachText, zoneText } from "../../../../server/cli/support/moment_text.ts";
-import { timeText } from "../../../../server/wire/times.ts";
+import { timeText } from "../../../../server/formats/times.ts";
 
 /** A time by the clock of this machine, as answers have it. */
 const at = (day: number, hour: number, minute = 0, second = 0, micros = 0) =>

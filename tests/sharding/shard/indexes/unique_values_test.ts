@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { shownResult } from "../../../../server/access/gate.ts";
+import { shownResult } from "../../../../server/requests/access/gate.ts";
 import { restoreFolder } from "../../../../server/backup/restore/restored_folder.ts";
 import { claimsIn } from "../../../../sharding/shard/indexes/claims.ts";
 import { uniqueTexts } from "../../../../sharding/shard/indexes/unique_values.ts";

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { StalenessMonitor } from "../../../../sharding/shard/watch/staleness_monitor.ts";
 import { fetchOf } from "../../../support/server/cluster_client.ts";
-import { message, textKey } from "../../../server/kv_connect/kv_client.ts";
+import { message, textKey } from "../../../server/api/kv_connect/kv_client.ts";
 import { fewOf } from "../../../support/share.ts";
 import { Scheduler } from "../../../sim/time/scheduler.ts";
 import { SimClock } from "../../../sim/time/sim_clock.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { NodeServingGate } from "../../../../server/node/serving_gate.ts";
-import { RequestError } from "../../../../server/wire/errors.ts";
+import { RequestError } from "../../../../server/formats/errors.ts";
 import type { BatchOperation, Command } from "../../../../sharding/shard/api/database.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { StorageError } from "../../../../storage/mod.ts";

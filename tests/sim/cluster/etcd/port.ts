@@ -11,9 +11,9 @@ import {
   encodeMessage,
   messageJson,
   type MessageName,
-} from "../../../../server/etcd/messages.ts";
-import { etcdHandler } from "../../../../server/etcd/service.ts";
-import type { RequestServer } from "../../../../server/pipeline/request_server.ts";
+} from "../../../../server/api/etcd/messages.ts";
+import { etcdHandler } from "../../../../server/api/etcd/service.ts";
+import type { RequestServer } from "../../../../server/requests/pipeline/request_server.ts";
 
 /** Serves the requests of one node. */
 export type Port = (request: Request) => Response | Promise<Response>;

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { namingKeyOf, withNames } from "../../../../server/access/token_ids.ts";
-import type { TokenNamingConfig } from "../../../../server/access/token_naming.ts";
+import { namingKeyOf, withNames } from "../../../../server/requests/access/token_ids.ts";
+import type { TokenNamingConfig } from "../../../../server/requests/access/token_naming.ts";
 import { protocolVersionMax, protocolVersionMin } from "../../../../consensus/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { isolate, LeaseCluster } from "../leases/lease_cluster.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { namingKeyOf, withNames } from "../../../../server/access/token_ids.ts";
+import { namingKeyOf, withNames } from "../../../../server/requests/access/token_ids.ts";
 import { protocolVersionMax, protocolVersionMin } from "../../../../consensus/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { LeaseCluster } from "../leases/lease_cluster.ts";

@@ -1,0 +1,498 @@
+/**
+ * `/v1/admin/tokens` and `/v1/token`: tokens that are made, rotated and revoked while the cluster runs.
+ *
+ * A secret is made here and shown once. Only its digest goes to other nodes.
+ *
+ * Invariants:
+ *
+ *  1. No caller gets a secret that may do more, lasts longer or runs faster than its own.
+ *  2. A caller sees and ends only tokens whose rights lie where it has `admin`.
+ *  3. Each secret that a tenant's `admin` gets ends when that is revoked with those that it has made.
+ *
+ * @module
+ */
+import { hash, randomBytes } from "node:crypto";
+import {
+  type AccessChange,
+  accessLimits,
+  type MadeToken,
+  prefixRange,
+  type Right,
+  rightLevels,
+} from "../../../node/mod.ts";
+import { type Authenticator, madePrefix } from "../../../requests/access/authenticator.ts";
+import { type Caller, tokenEnded } from "../../../requests/access/caller.ts";
+import { checkNewPrefix, isPartialName } from "../../../requests/access/prefix_rule.ts";
+import { forbidden } from "../../../requests/access/rights.ts";
+import { RequestError } from "../../../formats/errors.ts";
+import type { MainExchange } from "../../../requests/exchange/exchange.ts";
+import { jsonOrMsgpack, route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
+import { traits } from "../../../requests/exchange/route_traits.ts";
+import {
+  boolean,
+  duration,
+  type Field,
+  flag,
+  integer,
+  list,
+  readFields,
+  required,
+  schemaOf,
+  textField,
+  unreadable,
+  word,
+} from "../../../formats/fields.ts";
+import { encodedBytes, plainBytes, prefixDetails } from "../../../formats/keys.ts";
+import * as schemas from "../../../formats/schemas.ts";
+import { timeText } from "../../../formats/times.ts";
+import { timeOrNull } from "../../archive_tasks/archive_tasks.ts";
+import type { TypeOf } from "../../../formats/schema_types.ts";
+
+const { described, listSchema, nullable, objectSchema } = schemas;
+
+const path = "/v1/admin/tokens";
+const dayMs = 86_400_000;
+const rightCountMax = 32;
+const namedCountMax = 10;
+/** The meta group writes its state whole. */
+const prefixSizeBytesMax = 256;
+
+/** Returns a field for a duration in milliseconds, whose `limit` is in seconds. */
+function limitedTime(smallestMs: number, largestMs: number): Field<number> {
+  const short = duration(0, smallestMs);
+  return {
+    ...duration(smallestMs, largestMs),
+    limit: largestMs / 1_000,
+    otherLimitOf: (given) => short.parse(given) === undefined ? undefined : smallestMs / 1_000,
+  };
+}
+
+const rightFields = {
+  prefix: plainBytes,
+  prefixBase64: encodedBytes,
+  partial: boolean,
+  all: boolean,
+  can: required(word(...rightLevels)),
+};
+const createFields = {
+  name: required(textField(
+    "1 to 64 letters, digits, dots, dashes and underscores, beginning with a letter or a digit",
+    (given) => /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(given) ? given : undefined,
+  )),
+  rights: required(list(schemaOf(rightFields), rightCountMax)),
+  ttl: limitedTime(60_000, 3_650 * dayMs),
+  requestsPerSecond: integer(1, 1_000_000_000),
+};
+const rotateFields = { keepOld: limitedTime(0, 7 * dayMs), ttl: createFields.ttl };
+
+const expiresAt = described(nullable(schemas.time), "Expiration time; null if it never expires");
+const tokenSchema = objectSchema("Token", {
+  id: described(
+    "string",
+    "Recorded in key history and the audit log; empty without authentication",
+  ),
+  name: "string",
+  source: described(
+    { type: "string", enum: ["made", "given", "open"] },
+    "made: API-issued. given: configured by flag or file. open: no authentication",
+  ),
+  rights: listSchema(
+    objectSchema("Right", {
+      ...schemas.prefixProperties,
+      can: schemas.wordSchema(rightFields.can),
+      "partial?": described("boolean", "True if the prefix does not end at a separator"),
+    }),
+  ),
+  tenant: described("string", "ID of the token whose fair share it uses"),
+  expiresAt,
+  requestsPerSecond: "integer|null",
+  "createdBy?": described("string", "ID of the issuing token"),
+  "createdAt?": schemas.time,
+  "lastUsedAt?": described(nullable(schemas.time), "Beginning of the last hour with a request"),
+  "oldSecretUntil?": described(nullable(schemas.time), "When the previous secret expires"),
+});
+const secretSchema = objectSchema("TokenSecret", {
+  id: "string",
+  token: described("string", "For Authorization: Bearer. It is never shown again"),
+  expiresAt,
+});
+
+const common = { access: "token", forms: jsonOrMsgpack } as const;
+const problems = [...writeProblems, "refused"] as const;
+
+export const tokensSchema = objectSchema("Tokens", {
+  tokens: listSchema(tokenSchema),
+  "ended?": listSchema(objectSchema("EndedToken", {
+    id: "string",
+    name: "string",
+    "revocable?": described("boolean", "True if it has expired, and the caller can revoke it"),
+  })),
+});
+
+/** Returns the routes of tokens. */
+export function tokenRoutes(authenticator: Authenticator) {
+  const madeObject = (token: MadeToken, nowMicros: number) => ({
+    id: token.id,
+    name: token.name,
+    source: "made" as const,
+    rights: rightObjects(token.rights),
+    tenant: token.tenant,
+    expiresAt: timeOrNull(token.expiresAtMicros),
+    requestsPerSecond: token.requestsPerSecond ?? null,
+    createdBy: token.makers[0],
+    createdAt: timeText(token.createdAtMicros),
+    lastUsedAt: timeOrNull(authenticator.uses.lastOf(token)),
+    oldSecretUntil: token.old && token.old.untilMicros > nowMicros
+      ? timeText(token.old.untilMicros)
+      : null,
+  });
+  return tagged("Security", [
+    route({
+      ...common,
+      method: "GET",
+      path: "/v1/token",
+      operation: "getToken",
+      traits: traits.localRead,
+      summary: "Get the caller's identity and permissions",
+      isAboutNode: true,
+      answer: tokenSchema,
+      handle(exchange) {
+        const { caller: { id, tenant, rights, made }, context: { cluster } } = exchange;
+        if (made !== undefined) {
+          const current = cluster.access.tokens.find((token) => token.id === id) ?? made;
+          return unstored(exchange.answerObject(madeObject(current, cluster.nowMicros())));
+        }
+        return unstored(exchange.answerObject({
+          id,
+          name: id,
+          source: id === "" ? "open" : "given",
+          rights: rightObjects(rights.granted),
+          tenant,
+          expiresAt: null,
+          requestsPerSecond: null,
+        }));
+      },
+    }),
+    route({
+      ...common,
+      method: "GET",
+      path,
+      operation: "listTokens",
+      // A leaked token can exhaust its issuer's rate limit; the issuer must still find it.
+      traits: { ...traits.localRead, auditLevel: "admin", isRateLimited: false },
+      summary: "List the API-issued tokens that the caller administers, oldest first",
+      parameters: { ended: "Also name the latest revoked and expired tokens" },
+      query: { ended: flag },
+      answer: tokensSchema,
+      problems: ["no_leader", "stopping", "deadline_exceeded"],
+      async handle(exchange, { ended = false }) {
+        checkIsAdmin(exchange.caller);
+        const tokens = (await tokensOf(exchange)).filter((one) => manages(exchange.caller, one));
+        const nowMicros = exchange.context.cluster.nowMicros();
+        return unstored(exchange.answerObject({
+          tokens: tokens.map((token) => madeObject(token, nowMicros)),
+          ...ended && { ended: endedTokensOf(exchange) },
+        }));
+      },
+    }),
+    route({
+      ...common,
+      method: "POST",
+      path,
+      operation: "createToken",
+      traits: traits.localAdmin,
+      summary: "Create a token; the secret is returned only once",
+      body: { title: "TokenOrder", ...schemaOf(createFields) },
+      answer: secretSchema,
+      problems,
+      async handle(exchange) {
+        checkIsAdmin(exchange.caller);
+        if (!authenticator.hasGiven) {
+          const message = "Cannot create a token: this node has none from --access-token or " +
+            "--access-token-file, so everybody could be locked out";
+          throw new RequestError("refused", message, { reason: "no_root_token" });
+        }
+        return await create(exchange, (await exchange.readMessage()).value);
+      },
+    }),
+    route({
+      ...common,
+      method: "POST",
+      path: `${path}/{id}/rotate`,
+      operation: "rotateToken",
+      traits: traits.localAdmin,
+      summary:
+        "Rotate a token, and optionally extend its expiry time; the new secret is returned only once",
+      parameters: { id: "Token ID" },
+      body: { title: "TokenRotation", ...schemaOf(rotateFields) },
+      answer: secretSchema,
+      problems: [...problems, "not_found", "changing"],
+      async handle(exchange) {
+        const { caller } = exchange;
+        checkIsAdmin(caller);
+        const { value } = await exchange.readMessage({ isOptional: true });
+        const { keepOld: keepOldMs = 0, ttl: ttlMs } = readFields(rotateFields, value);
+        const asked = exchange.path.slice(path.length + 1, -"/rotate".length);
+        let token = tokenOfId(caller, await tokensOf(exchange), asked);
+        // Another token has a rate and a share of its own too.
+        if (token.id !== caller.id && !token.makers.includes(caller.id) && !caller.rights.isAll) {
+          throw forbidden("admin", "all keys to rotate a token that it did not issue");
+        }
+        if (ttlMs !== undefined) token = await renewed(exchange, token, ttlMs);
+        checkWithin(caller, token);
+        const { id, digest: from } = token;
+        const { secret, digest } = newSecret(id);
+        const keepOldMicros = keepOldMs * 1_000;
+        await run(exchange, {
+          step: "rotate",
+          id,
+          from,
+          digest,
+          keepOldMicros,
+          ...ttlMs !== undefined && { expiresAtMicros: token.expiresAtMicros },
+          by: caller.made?.id,
+        });
+        return answerSecret(exchange, token, secret);
+      },
+    }),
+    route({
+      ...common,
+      method: "DELETE",
+      path: `${path}/{id}`,
+      operation: "revokeToken",
+      // A leaked token can exhaust its issuer's rate limit; the issuer must still revoke it.
+      traits: { ...traits.localAdmin, isRateLimited: false },
+      summary: "Revoke a token, even one that has expired",
+      parameters: {
+        id: "Token ID",
+        made:
+          "Whether to also revoke the tokens that it issued, recursively; required if there are any",
+      },
+      query: { made: flag },
+      answer: objectSchema("TokensRevoked", { revoked: listSchema({ type: "string" }) }),
+      problems: [...problems, "not_found"],
+      async handle(exchange, { made: cascades }) {
+        checkIsAdmin(exchange.caller);
+        const tokens = await tokensOf(exchange);
+        const known = [...tokens, ...expiredTokensOf(exchange)];
+        const { id } = tokenOfId(exchange.caller, known, exchange.path.slice(path.length + 1));
+        const descendants = tokens.filter(({ makers }) => makers.includes(id));
+        if (cascades === undefined && descendants.length > 0) throw hasDescendants(descendants);
+        // Without a choice, a descendant that is issued concurrently must not survive.
+        await run(exchange, { step: "revoke", id, withMade: cascades ?? true });
+        const revoked = cascades === true ? descendants.map((token) => token.id) : [];
+        return exchange.answerObject({ revoked: [id, ...revoked] });
+      },
+    }),
+  ]);
+}
+
+async function create(
+  exchange: MainExchange<TypeOf<typeof secretSchema>>,
+  body: unknown,
+): Promise<Response> {
+  const { caller, context: { cluster } } = exchange;
+  const { name, ttl: ttlMs, ...asked } = readFields(createFields, body);
+  if (asked.rights.length === 0) throw unreadable({ field: "rights" }, "it is empty");
+  const rights = asked.rights.map((right, place) => readRight(right, `rights[${place}]`));
+  for (const { prefix } of rights) caller.rights.checkPrefix("admin", prefix);
+  const id = randomBytes(8).toString("hex");
+  const { secret, digest } = newSecret(id);
+  const createdAtMicros = Math.floor(cluster.nowMicros());
+  // Makers that are gone can revoke nothing, and a line of them would have no end.
+  const earlier = (caller.made?.makers ?? []).filter((maker, place, { length }) =>
+    place === length - 1 || cluster.access.tokens.some((token) => token.id === maker)
+  );
+  const token: MadeToken = {
+    id,
+    name,
+    rights,
+    digest,
+    makers: [caller.id, ...earlier],
+    tenant: caller.rights.isAll ? id : caller.tenant,
+    createdAtMicros,
+    expiresAtMicros: ttlMs === undefined ? undefined : createdAtMicros + ttlMs * 1_000,
+    requestsPerSecond: asked.requestsPerSecond ?? caller.made?.requestsPerSecond,
+  };
+  checkWithin(caller, token);
+  await run(exchange, { step: "create", token });
+  return answerSecret(exchange, token, secret);
+}
+
+/** Returns a token with a later expiry time. An earlier one could let its descendants outlive it. */
+async function renewed(
+  { context: { cluster, node }, deadlineMs }: MainExchange,
+  token: MadeToken,
+  ttlMs: number,
+): Promise<MadeToken> {
+  const expiresAtMicros = Math.floor(cluster.nowMicros()) + ttlMs * 1_000;
+  if (expiresAtMicros < (token.expiresAtMicros ?? Infinity)) {
+    const end = timeOrNull(token.expiresAtMicros);
+    const found = end === null ? "never expires" : `expires at ${end}`;
+    throw unreadable({ field: "ttl" }, `it can only extend the token, which ${found}`);
+  }
+  const { downgradeProtocol } = await node.upgrade.status({ deadlineMs, ignoresStandbys: true });
+  if (downgradeProtocol !== null) {
+    const message = "Cannot extend a token before the upgrade is finalized: create a new one";
+    throw new RequestError("upgrading", message);
+  }
+  return { ...token, expiresAtMicros };
+}
+
+function readRight(given: unknown, where: string): Right {
+  const { prefix: text, prefixBase64, can, partial, all } = readFields(rightFields, given, where);
+  const place = { field: `${where}.prefix` };
+  const prefix = text ?? prefixBase64;
+  const allKeysAdvice = 'set "all": true instead (--all LEVEL in the CLI)';
+  if (all === true) {
+    if (prefix === undefined) return { prefix: "", can };
+    throw unreadable(place, "it cannot be combined with all");
+  }
+  if (prefix === undefined) {
+    throw unreadable(place, `it is missing; for all keys, ${allKeysAdvice}`);
+  }
+  if (text !== undefined && prefixBase64 !== undefined) {
+    throw unreadable(place, "it cannot be combined with prefixBase64");
+  }
+  if (prefix.length > prefixSizeBytesMax) {
+    const message = `Cannot read ${place.field}: it must be at most ${prefixSizeBytesMax} bytes`;
+    throw new RequestError("invalid_request", message, { ...place, limit: prefixSizeBytesMax });
+  }
+  checkNewPrefix(prefix, { ...place, isPartialAllowed: partial === true, allKeysAdvice });
+  return { prefix, can };
+}
+
+function hasDescendants(descendants: readonly MadeToken[]): RequestError {
+  const names = descendants.slice(0, namedCountMax).map(({ name }) => name).join(", ");
+  const more = descendants.length > namedCountMax ? ", ..." : "";
+  const message = `Cannot revoke a token whose descendants are valid (${names}${more}): revoke ` +
+    "them too with made=true, or keep them with made=false (--cascade or --keep-descendants in " +
+    "the CLI)";
+  return new RequestError("refused", message, { reason: "has_descendants" });
+}
+
+function checkIsAdmin({ rights }: Caller): void {
+  if (!rights.granted.some(({ can }) => can === "admin")) throw forbidden("admin", "a prefix");
+}
+
+/** Checks that a token ends no later and runs no faster than the secret of a caller. */
+function checkWithin({ endsAtMicros = Infinity, made }: Caller, token: MadeToken): void {
+  const refusal = (field: string, found: string) =>
+    new RequestError("forbidden", `Cannot issue a token that ${found}`, { field });
+  if ((token.expiresAtMicros ?? Infinity) > endsAtMicros) {
+    throw refusal("ttl", `outlives the caller's, which expires at ${timeText(endsAtMicros)}`);
+  }
+  const rate = made?.requestsPerSecond ?? Infinity;
+  if ((token.requestsPerSecond ?? Infinity) > rate) {
+    throw refusal("requestsPerSecond", `exceeds the caller's rate limit of ${rate}`);
+  }
+}
+
+/** Returns the living tokens, with all changes that were answered. */
+async function tokensOf(exchange: MainExchange): Promise<readonly MadeToken[]> {
+  const { deadlineMs, context: { cluster } } = exchange;
+  if (cluster.access.isClosed || cluster.isAccessBehind) {
+    await cluster.refreshAccess({ deadlineMs });
+  }
+  // This node may have learnt of it just now.
+  if (exchange.caller.isEnded === true) throw tokenEnded();
+  const nowMicros = cluster.nowMicros();
+  return cluster.access.tokens.filter((token) => (token.expiresAtMicros ?? Infinity) > nowMicros);
+}
+
+type Revocable = Pick<MadeToken, "id" | "rights">;
+
+/** Returns the expired tokens whose secrets the cluster still recognizes. */
+function expiredTokensOf({ context: { cluster } }: MainExchange): Revocable[] {
+  const { tokens, endedTokens = [] } = cluster.access;
+  const nowMicros = cluster.nowMicros();
+  return [
+    ...endedTokens.flatMap(({ id, expired }) => expired ? [{ id, rights: expired.rights }] : []),
+    ...tokens.filter((token) => (token.expiresAtMicros ?? Infinity) <= nowMicros),
+  ];
+}
+
+/** A revoked token's permissions are not kept, so a limited caller sees it only if it has issued it. */
+function endedTokensOf(
+  exchange: MainExchange,
+): { id: string; name: string; revocable?: boolean }[] {
+  const { caller, context: { cluster } } = exchange;
+  const revocable = new Set(
+    expiredTokensOf(exchange).filter((one) => manages(caller, one)).map(({ id }) => id),
+  );
+  const { tokens, endedTokens = [] } = cluster.access;
+  const nowMicros = cluster.nowMicros();
+  const expired = tokens.filter((token) => (token.expiresAtMicros ?? Infinity) <= nowMicros);
+  return [...endedTokens, ...expired]
+    .filter(({ id, makers }) =>
+      caller.rights.isAll || makers.includes(caller.id) || revocable.has(id)
+    )
+    .map(({ id, name }) => ({ id, name, ...revocable.has(id) && { revocable: true } }));
+}
+
+function manages({ rights }: Caller, token: Revocable): boolean {
+  return token.rights.every(({ prefix }) => rights.covers("admin", prefixRange(prefix)));
+}
+
+function tokenOfId<Token extends Revocable>(
+  caller: Caller,
+  tokens: readonly Token[],
+  id: string,
+): Token {
+  const token = tokens.find((token) => token.id === id);
+  if (token !== undefined) {
+    if (manages(caller, token)) return token;
+    throw forbidden("admin", "all prefixes of that token");
+  }
+  // The id is not shown: somebody may have sent a whole token in its place.
+  throw new RequestError("not_found", "No API-issued token has this ID");
+}
+
+async function run({ context, deadlineMs }: MainExchange, change: AccessChange): Promise<void> {
+  const outcome = await context.cluster.run({ kind: "access", change }, { deadlineMs });
+  if (outcome.isDone) return;
+  const { code: reason } = outcome;
+  const message = `Operation refused: ${outcome.reason}`;
+  switch (reason) {
+    case "too_many_tokens":
+      throw new RequestError("invalid_request", message, {
+        reason,
+        limit: accessLimits.tokenCount,
+      });
+    case "too_many_made":
+      throw new RequestError("invalid_request", message, { reason, limit: accessLimits.madeCount });
+    case "unknown_token":
+      throw new RequestError("not_found", message);
+    case "unknown_maker":
+      throw tokenEnded();
+    default:
+      throw new RequestError(reason === "changing" ? reason : "refused", message, { reason });
+  }
+}
+
+function newSecret(id: string): { secret: string; digest: string } {
+  const secret = `${madePrefix}${id}_${randomBytes(32).toString("hex")}`;
+  return { secret, digest: hash("sha256", secret) };
+}
+
+function answerSecret(
+  exchange: MainExchange<TypeOf<typeof secretSchema>>,
+  made: MadeToken,
+  token: string,
+): Response {
+  const expiresAt = timeOrNull(made.expiresAtMicros);
+  return unstored(exchange.answerObject({ id: made.id, token, expiresAt }));
+}
+
+function unstored(response: Response): Response {
+  response.headers.set("cache-control", "no-store");
+  return response;
+}
+
+function rightObjects(rights: readonly Right[]) {
+  return rights.map(({ prefix, can }) => ({
+    ...prefixDetails(prefix),
+    can,
+    ...isPartialName(prefix) && { partial: true },
+  }));
+}

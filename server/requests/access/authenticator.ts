@@ -1,0 +1,452 @@
+/**
+ * Access tokens in `Authorization: Bearer`: those given by flag or file, and those made at run time.
+ *
+ * A header that was seen before is found in a map. Any other token is found by its digest, so the time of an
+ * answer reveals nothing about it. The digest of a given token, which may be a weak one, begins with a secret
+ * of this process.
+ *
+ * A given token named `db.NAME` opens the database NAME of Deno KV, and nothing else.
+ *
+ * A verified client certificate stands for the token that has its common name. A given token takes precedence.
+ *
+ * Invariants:
+ *
+ *  1. A secret has one {@linkcode Caller} for as long as it counts. Then that is ended, with all it has open.
+ *  2. The map of headers has one entry for each secret at most, and none for a secret that has ended.
+ *
+ * @module
+ */
+import { hash, randomBytes } from "node:crypto";
+import type { MadeToken } from "../../node/mod.ts";
+import type { Timer } from "../../../storage/env/mod.ts";
+import type { WorkerContext } from "../context/context.ts";
+import { RequestError } from "../../formats/errors.ts";
+import { type Caller, everybody, stranger } from "./caller.ts";
+import { Rights } from "./rights.ts";
+import {
+  type KnownTokens,
+  type TimedSecret,
+  timedSecrets,
+  TokenExpiries,
+} from "./token_expiries.ts";
+import { derivedIdPrefix } from "./token_ids.ts";
+import { TokenUses } from "./token_uses.ts";
+import type { AccessToken } from "../../config/credentials.ts";
+import { electionWaitMs } from "../../node/defaults.ts";
+
+const bearer = /^bearer +(\S+) *$/i;
+const headerLengthMax = 4_096;
+/** The time of the cluster is asked this often. In between the monotonic clock stands in. */
+const lookMs = 1_000;
+const waitMsMin = 3_000;
+
+/** Dependencies of an {@linkcode Authenticator}. */
+export type AuthenticatorContext = Pick<WorkerContext, "cluster" | "clock" | "closing" | "config">;
+
+type Holder = { -readonly [Name in keyof Caller]: Caller[Name] } & {
+  /** Set for a secret that was issued by the API. */
+  digest: string;
+  /** When its use is recorded next, on the monotonic clock. Never, unless the secret expires. */
+  noteAtMs: number;
+};
+
+/** Recognizes access tokens. */
+export class Authenticator {
+  readonly uses: TokenUses;
+  readonly expiries: TokenExpiries = new TokenExpiries();
+  readonly #context: AuthenticatorContext;
+  readonly #onEnded: () => void;
+  readonly #byHeader = new Map<string, Holder>();
+  /** By the name of the token. */
+  readonly #byName = new Map<string, Holder>();
+  /** By digest. */
+  #given = new Map<string, Holder>();
+  /** The digests of the given tokens that were retired. */
+  #retired = new Set<string>();
+  #hasUnconfirmed = false;
+  /** Set once a wait for the cluster has timed out. */
+  #hasWaitedInVain = false;
+  #made = new Map<string, Holder>();
+  /** The secrets that have expired, by digest. */
+  #expired = new Map<string, TimedSecret>();
+  /** Callers under a former derived ID, with their digests. Their open requests last as long as the token. */
+  readonly #renamed = new Map<Holder, string>();
+  /** Set while the API is open. */
+  #anybody: Holder | undefined;
+  #isShared = false;
+  #isBehind = false;
+  #waiting: PromiseWithResolvers<void> & { readonly timer: Timer } | undefined;
+  /** The state that `#made` comes from. */
+  #access: WorkerContext["cluster"]["access"] | undefined;
+  /** The earliest end of a secret. */
+  #nextEndMicros = Infinity;
+  #lookAtMs = -Infinity;
+
+  /** @param onEnded Called after callers have ended. */
+  constructor(context: AuthenticatorContext, onEnded: () => void = () => {}) {
+    this.#context = context;
+    this.#onEnded = onEnded;
+    this.uses = new TokenUses(context, () => this.#clearCaches());
+    this.renew(context.config.tokens);
+    context.cluster.onAccess(() => this.look());
+    context.closing.addEventListener("abort", () => this.#endWait(), { once: true });
+  }
+
+  /** Without tokens the API is open to everybody. */
+  get isOpen(): boolean {
+    return this.#anybody !== undefined;
+  }
+
+  /** True if the tokens have several tenants. */
+  get isShared(): boolean {
+    return this.#isShared;
+  }
+
+  /** True while the node may not know of all tokens and revocations. */
+  get isBehind(): boolean {
+    return this.#isBehind || this.#hasUnconfirmed;
+  }
+
+  /** True if there is a token from flag or file. */
+  get hasGiven(): boolean {
+    return this.#given.size + this.#retired.size > 0;
+  }
+
+  /** Takes other tokens from flag and file. */
+  renew(tokens: readonly AccessToken[]): void {
+    const before = this.#given;
+    const { retired = [], listed = [] } = Object.groupBy(
+      tokens,
+      ({ standing }) => standing === "retired" ? "retired" : "listed",
+    );
+    this.#retired = new Set(retired.map(({ token }) => digestOf(token)));
+    this.#hasUnconfirmed = listed.some(({ standing }) => standing === "unconfirmed");
+    this.#given = new Map(listed.map(({ name: id, token, standing }) => {
+      const digest = digestOf(token);
+      const known = before.get(digest);
+      const caller = known?.id === id ? known : holder({ ...stranger, id, tenant: id });
+      caller.isUnconfirmed = standing === "unconfirmed";
+      caller.rights = caller.isUnconfirmed ? stranger.rights : rightsOf(id);
+      return [digest, caller];
+    }));
+    for (const [digest, caller] of before) {
+      const now = this.#given.get(digest);
+      if (now === caller || ![now, caller].every((one) => one?.id.startsWith(derivedIdPrefix))) {
+        continue;
+      }
+      this.#renamed.set(caller, digest);
+      before.delete(digest);
+    }
+    for (const [caller, digest] of this.#renamed) {
+      if (this.#given.get(digest)?.id.startsWith(derivedIdPrefix)) continue;
+      // Its successor ends below, which reports both.
+      caller.isEnded = true;
+      this.#renamed.delete(caller);
+    }
+    this.#changed(before, this.#given);
+    this.look();
+  }
+
+  /**
+   * Returns the holder of the token in an `Authorization` header.
+   *
+   * @param nowMs On the monotonic clock.
+   * @param tokenName Selects the token if there is no header: a certificate's common name, or a default.
+   * @throws {RequestError} `unauthorized` without a known token; `no_leader` while the node cannot tell.
+   */
+  callerOf(
+    authorization: string | null,
+    nowMs = this.#context.clock.monotonicMs(),
+    tokenName?: string,
+  ): Caller {
+    if (nowMs >= this.#lookAtMs || this.#context.cluster.access !== this.#access) this.look();
+    if (this.#anybody !== undefined) return this.#anybody;
+    const caller = authorization === null && tokenName !== undefined
+      ? this.#byName.get(tokenName) ?? this.#findNamed(tokenName)
+      : this.#byHeader.get(authorization ?? "") ?? this.#find(authorization);
+    if (nowMs >= caller.noteAtMs) this.#noteUse(caller, nowMs);
+    return caller;
+  }
+
+  /** Records that callers have streams open, which use their tokens without further requests. */
+  noteOpen(callers: ReadonlySet<unknown>): void {
+    if (callers.size === 0) return;
+    const nowMs = this.#context.clock.monotonicMs();
+    for (const caller of this.#made.values()) {
+      if (nowMs >= caller.noteAtMs && callers.has(caller)) this.#noteUse(caller, nowMs);
+    }
+  }
+
+  /**
+   * Returns a wait for the node to hear from its cluster, if a header cannot be judged before. It is short.
+   *
+   * @param options.isForStatus An unconfirmed token suffices, so the node waits for its confirmation only once.
+   */
+  whenKnown(
+    authorization: string | null,
+    tokenName?: string,
+    { isForStatus = false } = {},
+  ): Promise<void> | undefined {
+    const { clock, closing, cluster } = this.#context;
+    const isNamed = authorization === null && tokenName !== undefined;
+    const given = isNamed
+      ? this.#givenNamed(tokenName)
+      : this.#given.get(digestOf(tokenIn(authorization) ?? ""));
+    const isUnknown = given === undefined
+      ? isNamed ? this.#isBehind : this.#isUnknown(authorization)
+      : given.isUnconfirmed && !(isForStatus && this.#hasWaitedInVain);
+    if (closing.aborted || cluster.removal !== undefined || !isUnknown) return undefined;
+    this.#waiting ??= {
+      ...Promise.withResolvers<void>(),
+      timer: clock.setTimer(electionWaitMs(this.#context.config, waitMsMin), () => {
+        this.#hasWaitedInVain = true;
+        this.#endWait();
+      }),
+    };
+    return this.#waiting.promise;
+  }
+
+  /** Tells whether a token has a name, or may have it while the node is behind. An expired token counts. */
+  mayHave(name: string): boolean {
+    const { isAccessBehind, access } = this.#context.cluster;
+    return isAccessBehind || this.#givenNamed(name) !== undefined ||
+      access.tokens.some((token) => token.name === name);
+  }
+
+  /** Returns the holder of the valid token of a name, without recording a use. */
+  named(name: string): Caller | undefined {
+    return this.#named(name);
+  }
+
+  /** Follows the state of the cluster and its time. */
+  look(): void {
+    const { cluster, clock } = this.#context;
+    const { access } = cluster;
+    const nowMicros = cluster.nowMicros();
+    const isChanged = access !== this.#access &&
+      (this.#access === undefined || !haveSameSecrets(access, this.#access));
+    this.#access = access;
+    if (isChanged || nowMicros >= this.#nextEndMicros) {
+      this.#renewMade(access.tokens, nowMicros);
+      this.#renewExpired(timedSecrets(access), nowMicros / 1_000);
+    }
+    this.#isBehind = cluster.isAccessBehind;
+    if (!this.isBehind) this.#endWait();
+    const anybody = this.#anybody;
+    if (!this.hasGiven && !access.isClosed && !this.#isBehind) {
+      this.#anybody ??= holder(everybody);
+    } else if (anybody !== undefined) {
+      this.#anybody = undefined;
+      anybody.isEnded = true;
+      this.#onEnded();
+    }
+    this.uses.look(nowMicros);
+    const leftMs = (this.#nextEndMicros - nowMicros) / 1_000;
+    this.#lookAtMs = clock.monotonicMs() + Math.min(lookMs, leftMs);
+  }
+
+  #endWait(): void {
+    this.#waiting?.timer.cancel();
+    this.#waiting?.resolve();
+    this.#waiting = undefined;
+  }
+
+  #isUnknown(authorization: string | null): boolean {
+    if (!this.#isBehind) return false;
+    if (!this.hasGiven && this.#access?.isClosed !== true) return true;
+    const token = tokenIn(authorization);
+    return token?.startsWith(madePrefix) === true && !this.#given.has(digestOf(token));
+  }
+
+  /** Returns the error for a request that needs more than an unconfirmed token. */
+  unconfirmedError(): RequestError {
+    const { removal } = this.#context.cluster;
+    if (removal !== undefined) return this.#behindError();
+    return new RequestError(
+      "no_leader",
+      "Cannot authenticate: the node has not reached a leader since its start, so this root token " +
+        "may have been retired; without a quorum, add a new token to its --access-token-file",
+    );
+  }
+
+  #behindError(): RequestError {
+    const { removal } = this.#context.cluster;
+    const advice = this.hasGiven || this.#access?.isClosed === true
+      ? ""
+      : "; if another member has a root token, start this one with --access-token-file";
+    const found = removal ??
+      `the node has not received the current access tokens from its cluster${advice}`;
+    const code = removal === undefined ? "no_leader" : "removed";
+    return new RequestError(code, `Cannot authenticate: ${found}`);
+  }
+
+  #noteUse(caller: Holder, nowMs: number): void {
+    caller.noteAtMs = nowMs + lookMs;
+    const atMs = this.#context.cluster.nowMicros() / 1_000;
+    this.expiries.note(caller.digest, { atMs, isRejected: false });
+  }
+
+  #noteRejection(secret: TimedSecret | undefined): void {
+    const atMs = this.#context.cluster.nowMicros() / 1_000;
+    if (secret !== undefined) this.expiries.note(secret.digest, { atMs, isRejected: true });
+  }
+
+  #renewExpired(secrets: readonly TimedSecret[], nowMs: number): void {
+    const expired = secrets.filter(({ endsAtMs }) => endsAtMs <= nowMs);
+    this.#expired = new Map(expired.map((secret) => [secret.digest, secret]));
+    this.expiries.keepOnly(secrets);
+  }
+
+  #named(name: string): Holder | undefined {
+    const made = this.#access?.tokens.find((token) => token.name === name);
+    return this.#givenNamed(name) ?? (made && this.#made.get(made.digest));
+  }
+
+  #givenNamed(name: string): Holder | undefined {
+    return this.#given.values().find(({ id }) => id === name);
+  }
+
+  #findNamed(name: string): Holder {
+    if (this.#isBehind && this.#givenNamed(name) === undefined) throw this.#behindError();
+    const caller = this.#named(name);
+    if (caller === undefined) {
+      this.#noteRejection(
+        this.#expired.values().find((one) => one.kind === "token" && one.name === name),
+      );
+      const message = "Authentication failed: the certificate's common name or " +
+        "--etcd-default-token names no access token, or one that has expired or was revoked";
+      throw new RequestError("unauthorized", message);
+    }
+    if (caller.made !== undefined) this.uses.note(caller.id);
+    this.#byName.set(name, caller);
+    return caller;
+  }
+
+  #clearCaches(): void {
+    this.#byHeader.clear();
+    this.#byName.clear();
+  }
+
+  #find(authorization: string | null): Holder {
+    if (this.#isUnknown(authorization)) throw this.#behindError();
+    if (authorization === null) {
+      throw new RequestError(
+        "unauthorized",
+        "Authentication required: send Authorization: Bearer <token>",
+      );
+    }
+    const token = tokenIn(authorization);
+    if (token === undefined) {
+      throw new RequestError(
+        "unauthorized",
+        "Cannot read Authorization: it must be Bearer <token>",
+      );
+    }
+    const digest = token.startsWith(madePrefix) ? hash("sha256", token) : "";
+    const caller = this.#given.get(digestOf(token)) ?? this.#made.get(digest);
+    if (caller === undefined) {
+      this.#noteRejection(this.#expired.get(digest));
+      const found = this.#retired.has(digestOf(token))
+        ? "the root token was retired when it was removed from the members' token files; " +
+          "use a current one, or undo that with --reinstate-token, as the node's log advises"
+        : "the access token is unknown, has expired or was revoked";
+      throw new RequestError("unauthorized", `Authentication failed: ${found}`);
+    }
+    if (caller.made !== undefined) this.uses.note(caller.id);
+    // One spelling only: a client could fill the map with others.
+    if (authorization === `Bearer ${token}`) this.#byHeader.set(authorization, caller);
+    return caller;
+  }
+
+  #renewMade(tokens: readonly MadeToken[], nowMicros: number): void {
+    const before = this.#made;
+    this.#made = new Map();
+    this.#nextEndMicros = Infinity;
+    const add = (made: MadeToken, digest: string, untilMicros: number) => {
+      const endsAtMicros = Math.min(untilMicros, made.expiresAtMicros ?? Infinity);
+      if (endsAtMicros <= nowMicros) return;
+      const { id, tenant, rights } = made;
+      const caller = before.get(digest) ?? holder({ id, tenant, rights: new Rights(rights), made });
+      caller.endsAtMicros = endsAtMicros;
+      caller.digest = digest;
+      caller.noteAtMs = endsAtMicros === Infinity ? Infinity : -Infinity;
+      this.#made.set(digest, caller);
+      this.#nextEndMicros = Math.min(this.#nextEndMicros, endsAtMicros);
+    };
+    for (const made of tokens) {
+      add(made, made.digest, Infinity);
+      if (made.old !== undefined) add(made, made.old.digest, made.old.untilMicros);
+    }
+    this.#changed(before, this.#made);
+  }
+
+  /** Ends the callers that are gone. */
+  #changed(before: ReadonlyMap<string, Holder>, now: ReadonlyMap<string, Holder>): void {
+    this.#clearCaches();
+    const callers = [...this.#given.values(), ...this.#made.values()];
+    this.#isShared = callers.some(({ tenant }) => tenant !== callers[0].tenant);
+    const gone = [...before].filter(([digest, caller]) => now.get(digest) !== caller);
+    for (const [, caller] of gone) caller.isEnded = true;
+    if (gone.length > 0) this.#onEnded();
+  }
+}
+
+/** Beginning of each token that is made at run time. */
+export const madePrefix = "ank_";
+
+/** Returns a caller of its own. All have one shape, which keeps the code that reads them fast. */
+function holder({ id, tenant, rights, made }: Caller): Holder {
+  return {
+    id,
+    tenant,
+    rights,
+    made,
+    endsAtMicros: Infinity,
+    isEnded: false,
+    isUnconfirmed: false,
+    digest: "",
+    noteAtMs: Infinity,
+  };
+}
+
+function tokenIn(authorization: string | null): string | undefined {
+  if (authorization === null || authorization.length > headerLengthMax) return undefined;
+  return bearer.exec(authorization)?.[1];
+}
+
+/** Nothing else of a token changes but its last use. */
+function haveSameSecrets(left: KnownTokens, right: KnownTokens): boolean {
+  const expiredCount = ({ endedTokens = [] }: KnownTokens): number =>
+    endedTokens.filter(({ expired }) => expired !== undefined).length;
+  return left.endedTokens?.at(-1)?.id === right.endedTokens?.at(-1)?.id &&
+    expiredCount(left) === expiredCount(right) &&
+    left.tokens.length === right.tokens.length &&
+    left.tokens.every(({ digest }, place) => digest === right.tokens[place].digest);
+}
+
+/** Also `db.` alone, as from a script whose variable was empty: it opens nothing. */
+const databaseName = /^db\.(.*)$/;
+
+/** Returns the rights of a token from flag or file. */
+function rightsOf(tokenName: string): Rights {
+  const [, database] = databaseName.exec(tokenName) ?? [];
+  return database === undefined
+    ? Rights.all
+    : new Rights([{ prefix: `db/${database}/`, can: "write" }]);
+}
+
+/** Checks that a token opens a path. @throws {RequestError} `forbidden` */
+export function checkReach(tokenName: string, path: string): void {
+  const [, database] = databaseName.exec(tokenName) ?? [];
+  if (database === undefined || `${path}/`.startsWith(`/db/${database}/`)) return;
+  throw new RequestError(
+    "forbidden",
+    `Permission denied: the access token is valid only for the Deno KV database ${database}`,
+  );
+}
+
+const secret = randomBytes(32).toString("hex");
+
+function digestOf(token: string): string {
+  return hash("sha256", secret + token);
+}

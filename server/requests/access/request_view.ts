@@ -1,0 +1,27 @@
+/**
+ * The part of a request that access control uses. `Exchange` implements it in a higher layer.
+ *
+ * @module
+ */
+import type { WorkerContext } from "../context/context.ts";
+import type { RequestUsage } from "../../telemetry/request_usage.ts";
+import type { Touched } from "./audit_notes.ts";
+import type { Caller } from "./caller.ts";
+import type { QuotaLimits } from "./quotas.ts";
+
+/** An authenticated request. */
+export interface RequestView {
+  readonly context: WorkerContext;
+  readonly caller: Caller;
+  readonly quotas: QuotaLimits;
+  readonly usage: RequestUsage;
+  /** On the monotonic clock. */
+  readonly deadlineMs: number;
+  /** `isCut` marks a response that was filtered by the caller's permissions. */
+  readonly response: { isCut: boolean };
+  /** What the request accessed, for the audit log. */
+  touched: Touched | undefined;
+  header(name: string): string | null;
+  /** Records the keys on which a check or a condition has failed. */
+  failedChecks(keys: readonly string[]): void;
+}
