@@ -7,8 +7,9 @@
  * @module
  */
 import type { KeyRange, ScanOptions, ScanResult, StoredEntry } from "../api/database.ts";
-import { ownerOf } from "../conflicts/owner.ts";
+import { ownerOf, owningWriter } from "../conflicts/owner.ts";
 import { linksOf } from "../conflicts/settings.ts";
+import type { CursorEntry } from "../model/cursor_entries.ts";
 import { resharding } from "../model/failures.ts";
 import { Heap } from "../model/heap.ts";
 import { roleFlagsOf } from "../model/item_role.ts";
@@ -102,8 +103,23 @@ async function readPage(request: ScanRequest, context: ReadContext): Promise<Sca
   const entries: StoredEntry[] = [];
   let sizeBytes = 0;
   let hasMore = false;
-  await walkRange(walkOf(request, context), (cursor) => {
+  const { replica } = context;
+  const ownerAt = ({ key: treeKey, source, valueStart, valueEnd }: CursorEntry) => {
+    const key = userKeyOf(treeKey);
+    const links = linksOf(replica.catalogOf?.(key));
+    if (links === undefined) return undefined;
+    const reading = { store: replica.store, links, version };
+    return ownerOf(
+      key,
+      owningWriter(key, valueWriter(source, valueStart, valueEnd), reading),
+      links,
+    );
+  };
+  const prefetch = withOwners === true && linksOf(replica.horizons.catalog) ? ownerAt : undefined;
+  await walkRange({ ...walkOf(request, context), prefetch }, (cursor) => {
     const { key, source, valueStart, valueEnd } = cursor;
+    // This may read the disk and repeat the visit, so it comes before any effect.
+    const owner = withOwners === true ? ownerAt(cursor) : undefined;
     sizeBytes += key.length + (keysOnly === true ? 0 : valueEnd - valueStart);
     hasMore = entries.length === limit || (sizeBytes > sizeBytesMax && entries.length > 0);
     if (hasMore) return false;
@@ -119,8 +135,6 @@ async function readPage(request: ScanRequest, context: ReadContext): Promise<Sca
     const writer = withOwners === true ? valueWriter(source, valueStart, valueEnd) : "";
     const flags = roleFlagsOf(writer);
     const entry: StoredEntry = flags === undefined ? extended : { ...extended, ...flags };
-    const links = withOwners === true ? linksOf(context.replica.catalogOf?.(entry.key)) : undefined;
-    const owner = links && ownerOf(entry.key, writer, links);
     entries.push(owner === undefined ? entry : { ...entry, owner });
     return true;
   });
