@@ -50,6 +50,8 @@ export interface LostEvent extends Pick<Origin, "increment"> {
   readonly value: ValueSummary | undefined;
   /** Set if only fields have lost: `value` is a document of those. */
   readonly isPartial: boolean;
+  /** Set if it has not lost, but left the value as it was. Its own value is unknown. */
+  readonly isAbsorbed?: boolean;
 }
 
 /** Applies changes to values (`conflicts/rebase.ts`). Each returns undefined if the change does not fit. */
@@ -134,7 +136,8 @@ export class KeyReplay {
   addLost(lost: LostEvent): void {
     const { mistake } = this.#state;
     if (mistake === undefined || mistake.obstacle !== undefined) return;
-    this.#state = { ...this.#state, mistake: this.#withLost(mistake, lost) };
+    const next = lost.isAbsorbed ? overwritten(mistake) : this.#withLost(mistake, lost);
+    this.#state = { ...this.#state, mistake: next };
   }
 
   /** Returns undefined if no selected write affected the key. */

@@ -129,11 +129,15 @@ export class Ledger {
   }
 
   /** Adds a write that has lost a conflict at its `version`. If it `isPartial`, the value has only the lost fields. */
-  addLost(key: string, given: Write & Pick<LostEvent, "isPartial">, past?: PastValue): void {
+  addLost(
+    key: string,
+    given: Write & Pick<LostEvent, "isPartial" | "isAbsorbed">,
+    past?: PastValue,
+  ): void {
     const isOwn = given.cluster === this.selection.ownSite;
     const write = isOwn ? { ...given, cluster: undefined } : given;
     if (this.#roleOf(write) !== "other") return;
-    const { version, increment, isPartial } = write;
+    const { version, increment, isPartial, isAbsorbed } = write;
     const isCounted = this.#sql("SELECT 1 FROM versions WHERE key = ? AND time = ?")
       .get(hexOf(key), timeOf(write)) !== undefined;
     if (!isCounted) this.tally.addIfLate(write);
@@ -145,7 +149,14 @@ export class Ledger {
       owner: ownerOf(key, past),
       content: { valueBase64: past.valueBase64, contentType: past.contentType },
     };
-    const event: LostEvent = { version, time: timeOf(write), increment, value, isPartial };
+    const event: LostEvent = {
+      version,
+      time: timeOf(write),
+      increment,
+      value,
+      isPartial,
+      isAbsorbed,
+    };
     this.#sql("INSERT INTO lost VALUES (?, ?, ?, ?)")
       .run(hexOf(key), version, event.time, JSON.stringify(event));
   }

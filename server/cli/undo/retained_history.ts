@@ -51,11 +51,18 @@ export async function copyWrites(
   let cursor: string | undefined;
   for (let count = 0, pinnedAtMs = -Infinity;;) {
     const page: PastWrites = await writesPage(context, range, { after, cursor });
-    for (const { keyBase64, versionstamp, token, label, origins, written, base } of page.writes) {
+    for (
+      const { keyBase64, versionstamp, token, label, origins, absorbed, written, base } of page
+        .writes
+    ) {
       const [key, version] = [atob(keyBase64), versionOf(versionstamp)];
       const op = written === undefined ? "delete" : "put";
       const write = { version, op, token, label, origins: origins?.map(originOf) } as const;
       ledger.addWrite(key, write, written && valueOf(written));
+      for (const { arrivedAt, versionstamp, ...writer } of absorbed ?? []) {
+        const times = { version: versionOf(arrivedAt), time: versionOf(versionstamp) };
+        ledger.addLost(key, { ...writer, ...times, isPartial: false, isAbsorbed: true });
+      }
       if (base !== undefined && afterVersion <= since) ledger.addBase(key, valueOf(base));
     }
     context.progress("writes read", count += page.writes.length);

@@ -5,7 +5,7 @@
  */
 import type { RoleFlags } from "../model/item_role.ts";
 import type { Attribution } from "../model/origin.ts";
-import type { StoredValue } from "../model/value.ts";
+import type { StoredValue, WriterNames } from "../model/value.ts";
 
 /** A position among writes, which are sorted by key and then newest first. */
 export interface WritePosition {
@@ -21,11 +21,22 @@ export interface WritesQuestion {
   readonly sizeBytesMax: number;
 }
 
+/** A received write that left the value of its key as it was, and lost no conflict. */
+export interface AbsorbedWrite extends WriterNames {
+  /** When it arrived. */
+  readonly version: number;
+  /** When it was made at its site. */
+  readonly time: number;
+  readonly op: "put" | "delete";
+}
+
 /** A put, or without a value a delete. */
 export interface PastWrite extends WritePosition, Attribution {
   readonly value?: StoredValue & RoleFlags;
   /** The value that the key had at `after`. Only its first write on a page has it. */
   readonly base?: StoredValue & RoleFlags & { readonly originTime?: number };
+  /** Those since the previous version of the key, and those after its latest. */
+  readonly absorbed?: readonly AbsorbedWrite[];
   /** Set between shards if the values have been left out. */
   readonly isDeferred?: true;
 }

@@ -34,6 +34,7 @@ import { commonRange, prefixRange, treeKeyOf, treeRange, userKeyOf } from "../mo
 import { attributionOf, originTimeOf } from "../model/origin.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { decodeTombstone, decodeValue, valueWriter } from "../model/value.ts";
+import { absorbedAround } from "./absorbed_writes.ts";
 import { waitForDisk } from "./cold_reads.ts";
 import { completedWithin, type DeferringRequest, defers } from "./deferred_values.ts";
 import type { ReadContext } from "./dispatcher.ts";
@@ -181,7 +182,9 @@ async function readTree(
       sizeBytes = Infinity;
       continue;
     }
-    const write = { key, version, ...writer, ...value && { value }, ...base && { base } };
+    const absorbed = links && await absorbedAround(key, version, { tree, links, task, after, at });
+    const values = { ...value && { value }, ...base && { base } };
+    const write = { key, version, ...writer, ...values, ...absorbed?.length && { absorbed } };
     writes.push(write);
     sizeBytes += sizeOf(write);
   }

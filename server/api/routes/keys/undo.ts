@@ -68,6 +68,15 @@ const originSchema = objectSchema("PastOrigin", {
   "increment?": "string",
 });
 
+const absorbedSchema = objectSchema("AbsorbedWrite", {
+  arrivedAt: described(versionstamp, "When it arrived, and left the value as it was"),
+  op: { type: "string", enum: ["put", "delete"] },
+  "cluster?": "string",
+  token: "string",
+  "label?": "string",
+  versionstamp: described(versionstamp, "In the origin cluster"),
+});
+
 export const pastWritesSchema = objectSchema("PastWrites", {
   writes: listSchema(objectSchema("PastWrite", {
     keyBase64: "string",
@@ -75,6 +84,7 @@ export const pastWritesSchema = objectSchema("PastWrites", {
     token: described("string", "ID of the access token; empty without one"),
     "label?": "string",
     "origins?": listSchema(originSchema),
+    "absorbed?": listSchema(absorbedSchema),
     "written?": valueSchema,
     "base?": valueSchema,
   })),
@@ -163,13 +173,23 @@ export const undoRoutes = tagged("Backup", [
         time: timeText(now),
         versionstamp: versionstampText(at),
       };
-      const texts = writes.values().map(({ key, version, token, label, origins, value, base }) =>
+      const texts = writes.values().map((
+        { key, version, token, label, origins, absorbed, value, base },
+      ) =>
         JSON.stringify({
           keyBase64: btoa(key),
           versionstamp: versionstampText(version),
           token,
           label,
           origins: origins?.map(originObject),
+          absorbed: absorbed?.map(({ version, op, cluster, token, label, time }) => ({
+            arrivedAt: versionstampText(version),
+            op,
+            cluster,
+            token,
+            label,
+            versionstamp: versionstampText(time),
+          })),
           written: value && valueObject({ ...value, key }),
           base: base && valueObject({ ...base, key }),
         })

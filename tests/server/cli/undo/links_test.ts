@@ -176,6 +176,49 @@ Deno.test("undo and restore skip a received change that also stands for writes t
     await expectAt(sites, { "u/count": 107, "u/name": "correct" });
   }));
 
+for (const command of ["undo -p u/ --since", "restore --prefix u/ --to"]) {
+  Deno.test(`${command} keeps a write of another site that the mistake has absorbed`, () =>
+    withSites(["east", "west"], async (sites) => {
+      const [east, west] = sites;
+      await east.text("conflicts policy u/doc merge");
+      await sync(...sites);
+      await east.write({ "u/doc": { a: 1 }, "u/equal": 1, "u/gone": 1, "u/max": 5, "u/own": 1 });
+      await sync(...sites);
+      const writes = (max: number) => [
+        set("u/doc", { a: 2 }),
+        set("u/equal", 2),
+        { op: "delete", key: "u/gone" },
+        { op: "max", key: "u/max", value: max },
+      ];
+      const since = await apart(sites, async () => {
+        await west.commit("app", ...writes(9));
+        const since = await east.mark();
+        await east.commit("script", ...writes(1_000), set("u/own", 0));
+        return since;
+      });
+      await sync(...sites);
+      await east.commit("script", set("u/equal", 3));
+      match(
+        await east.text(`${command} ${since} -y`, 3),
+        /u\/doc[^]*u\/equal[^]*u\/gone[^]*u\/max/,
+      );
+      await expectAt(sites, { "u/doc": { a: 2 }, "u/equal": 3, "u/max": 1_000, "u/own": 1 });
+    }, () => ({ shards: "3" })));
+}
+
+Deno.test("undo reverts a mistake that two sites have made alike", () =>
+  withSites(["east", "west"], async (sites) => {
+    const [east, west] = sites;
+    await east.write({ "u/equal": 1, "u/gone": 1 });
+    await sync(...sites);
+    const since = await east.mark();
+    await apart(sites, async () => {
+      for (const site of [west, east]) await site.write({ "u/equal": 2, "u/gone": null });
+    });
+    await east.text(`undo -p u/ --since ${since} -y`);
+    await expectAt(sites, { "u/equal": 1, "u/gone": 1 });
+  }, () => ({ shards: "3" })));
+
 Deno.test("undo warns of a link that is behind, and an increment that arrives later still counts", () =>
   withSites(["east", "west"], async (sites) => {
     const [east, west] = sites;
