@@ -45,6 +45,7 @@ export interface BarrierLink {
   readonly link: Definition;
   readonly status: Status;
   readonly heard: { readonly head: Head; readonly atMs: number } | undefined;
+  advancePosition(): void;
 }
 
 /** A barrier that waits. */
@@ -85,6 +86,11 @@ export class Barriers {
   /** Changes whenever the peer needs a new head. */
   get news(): string {
     return [this.#id, this.#seen, this.#drained].join();
+  }
+
+  /** True while a barrier of this site waits. */
+  get isWaiting(): boolean {
+    return this.#waitingCount > 0;
   }
 
   /** Returns `Head.barriers`. */
@@ -208,14 +214,17 @@ export class Barriers {
     const question = { prefixes, links: states.settings, after: position, at: upTo, known };
     // The estimate is cheap, and right if it finds a key.
     const estimate = await reads.waiting(question, deadline).catch(ifVacuumed);
-    if (estimate?.keyCount !== 0) return false;
+    if (estimate !== undefined && estimate.keyCount > 0) return false;
     for (let after = position, count = 0; count < skippedPageCountMax; count++) {
       const page = await reads.changes({ ...question, ...pageBounds, after }, deadline)
         .catch(ifVacuumed);
-      if (page?.keys.length !== 0) return false;
+      if (page === undefined) break;
+      if (page.keys.length > 0) return false;
       if (!page.hasMore) return true;
       after = page.version;
     }
+    // The log cannot tell from this position, but the sender may know that a later one is right.
+    this.#peer.advancePosition();
     return false;
   }
 
@@ -233,7 +242,7 @@ export class Barriers {
 
   /** The ID that the peer is to echo; undefined while no barrier waits. */
   get #id(): number | undefined {
-    return this.#waitingCount > 0 ? this.#lastId : undefined;
+    return this.isWaiting ? this.#lastId : undefined;
   }
 
   /** False after a restore, a rollback or a forced recovery of this site, until the link is resumed. */

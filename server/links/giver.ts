@@ -80,6 +80,11 @@ export class Giver {
     return position === this.#clear.position ? this.#clear.through : position;
   }
 
+  /** Makes the next page due now, even if it has no keys. */
+  expedite(): void {
+    this.#pageAtMs = -Infinity;
+  }
+
   /** Returns the next page; nothing if the answer is due before there is one. @throws {ShardError} */
   async give(link: Definition, ask: Ask, wait: Wait): Promise<Body> {
     const { clock, states } = this.#config;

@@ -57,6 +57,11 @@ export interface PeerConfig
 /** The longest time for which a request is held. */
 export const holdMs = 3_000;
 
+/**
+ * The longest hold while a barrier or a check waits for the peer. One head is not enough to announce it, because an
+ * older head can arrive later and replace it.
+ */
+const repeatMs = 250;
 /** A peer that calls is down if it has been silent for so long. */
 const silentMs = 10_000;
 /** A failure shows after this time, or after that of an election. The peer is assumed to have the same timeout. */
@@ -207,7 +212,11 @@ export class Peer {
   /** Returns a wait that ends after a time, or once the peer has to be told something. */
   waiting(signal: AbortSignal, spanMs = holdMs): Wait {
     const { states, clock, setbacks } = this.#config;
-    const endMs = clock.monotonicMs() + spanMs;
+    const startMs = clock.monotonicMs();
+    const leftMs = () => {
+      const awaitsPeer = this.wanted !== undefined || this.barriers.isWaiting;
+      return startMs + (awaitsPeer ? Math.min(spanMs, repeatMs) : spanMs) - clock.monotonicMs();
+    };
     const tidings = () => {
       const link = states.find(this.name);
       return link && [pairOf(link), link.terms.turn, link.terms.by, this.#isHalted]
@@ -215,10 +224,10 @@ export class Peer {
     };
     const before = tidings();
     const isOpen = () =>
-      !signal.aborted && !states.isEnded && clock.monotonicMs() < endMs && tidings() === before &&
+      !signal.aborted && !states.isEnded && leftMs() > 0 && tidings() === before &&
       this.#news === this.#announced;
     return async (delayMs) => {
-      if (isOpen()) await states.nap(Math.min(delayMs, endMs - clock.monotonicMs()), signal);
+      if (isOpen()) await states.nap(Math.min(delayMs, leftMs()), signal);
       return isOpen();
     };
   }
@@ -438,6 +447,11 @@ export class Peer {
   /** Lets the next page go at once. */
   forgetRate(): void {
     this.#current.giver.freeAtMs = 0;
+  }
+
+  /** Advances the peer's position without waiting for the next heartbeat. */
+  advancePosition(): void {
+    this.#current.giver.expedite();
   }
 
   /** The peer's position in this log. */

@@ -1,5 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { decodeMessage, encodeMessage } from "../../../server/links/message.ts";
+import { holdMs } from "../../../server/links/peer.ts";
 import type { BarrierRequest } from "../../../server/node/mod.ts";
 import { keysOf, LinkedClusters, type Site } from "./linked_clusters.ts";
 
@@ -44,6 +45,28 @@ for (const release of ["this", "previous"]) {
       equal(await countOf(east), 120);
     });
   }
+}
+
+for (const command of ["barrier", "check"] as const) {
+  Deno.test(`a ${command} is announced again after an older head has replaced its own`, async () => {
+    await using all = await LinkedClusters.open({ east: {}, west: {} });
+    const east = all.site("east");
+    await all.link("west", "east");
+    await all.settled();
+    // For 100 ms, the heads of east look like those from before the command.
+    const startMs = all.clock.monotonicMs();
+    let replacedCount = 0;
+    all.onTheWay = ({ from, bytes }) => {
+      const { head, ...body } = decodeMessage(bytes);
+      if (from !== "east" || !head || all.clock.monotonicMs() > startMs + 100) return bytes;
+      replacedCount++;
+      return encodeMessage({ ...body, head: { ...head, barriers: {}, checkId: undefined } });
+    };
+    const options = { deadlineMs: startMs + holdMs / 2 };
+    if (command === "check") equal((await east.links.check("west", options)).differingCount, 0);
+    else deepEqual((await east.links.barrier("west", {}, options)).lagging, []);
+    ok(replacedCount > 0);
+  });
 }
 
 Deno.test("a barrier on a paused link passes exactly if there is no backlog", async () => {
