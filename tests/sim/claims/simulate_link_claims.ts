@@ -76,7 +76,8 @@ async function linkEmptySites(stage: Stage): Promise<void> {
       for (const { site, peer, receives } of ends.filter(({ site }) => !needed.has(site))) {
         const isSent = (key: string): boolean =>
           receives && prefixes.some((prefix) => key.startsWith(prefix));
-        needed.set(site, needed.get(peer)?.filter(isSent) ?? []);
+        // At the previous protocol, a site has no record of its first copy, and serves at once.
+        needed.set(site, site.plan.isPrevious ? [] : needed.get(peer)?.filter(isSent) ?? []);
       }
     }
     await pause(stage, 3_000);
