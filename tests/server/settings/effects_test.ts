@@ -43,7 +43,7 @@ const effects: Readonly<Record<StoredFieldName, Effect>> = {
     },
   },
   autovacuum: {
-    flags: { autovacuum: false },
+    flags: { autovacuum: false, vacuumDeadRatio: 1 },
     show: (node, store) => assertReclaimed(node, () => store("true")),
   },
   vacuumDeadRatio: {
@@ -214,9 +214,10 @@ async function assertReclaimed(node: RunningNode, act: () => Promise<unknown>): 
   await node.run("vacuum --io-limit 1GiB");
   await node.run("cluster-settings --retention 0s --vacuum-interval 100ms");
   const deadBytes = (): Promise<number> => node.metric("tree_reclaimable_bytes");
-  await until(async () => await deadBytes() > 128 * kibibyte);
+  await until(async () => await deadBytes() > 384 * kibibyte);
   await act();
-  await until(async () => await deadBytes() < 64 * kibibyte);
+  // The watermark may have stopped among the last writes. An idle tree raises it only to free a tenth of its size.
+  await until(async () => await deadBytes() < 192 * kibibyte);
 }
 
 /** Returns the ways in which a value of about 3,000 bytes can be written. */
