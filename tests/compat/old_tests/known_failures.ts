@@ -22,6 +22,15 @@ export type Edit = readonly [before: string, after: string];
 
 export const knownFailures: readonly KnownFailure[] = [
   {
+    change: "nor can one with a root token that no member has",
+    edits: {
+      "tests/server/cli/admin/audit_verb_test.ts": [
+        ['{ name: "r", dataDir }', '{ name: "r", dataDir, audit: "writes" }'],
+        ['handOver: "0s" })).stop()', 'handOver: "0s", audit: "writes" })).stop()'],
+      ],
+    },
+  },
+  {
     change: "gains the field `values`",
     tests: {
       "tests/server/cli/cluster/members_verb_test.ts": [

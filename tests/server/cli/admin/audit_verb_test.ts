@@ -46,7 +46,7 @@ Deno.test("audit verify confirms the trail of a router, and finds a change and a
       await last.stop();
       const { seals } = await (await fetch(`${node.url}/v1/admin/audit`)).json();
       if (seals.length > 0) break;
-      last = await started({ name: "r", dataDir });
+      last = await started({ name: "r", dataDir, audit: "writes" });
     }
     await last.stop();
     const text = Deno.readTextFileSync(path);
@@ -78,7 +78,12 @@ Deno.test("audit verify confirms the trail of a router, and finds a change and a
     // The folder has the seals of the cluster too.
     const offline = () => cli(["audit", "verify", "--data-dir", `${folder}/n1`]);
     for (let count = 0; count < 20 && !/fits/.test((await offline()).stdout); count++) {
-      await (await started({ name: "n1", dataDir: `${folder}/n1`, handOver: "0s" })).stop();
+      await (await started({
+        name: "n1",
+        dataDir: `${folder}/n1`,
+        audit: "writes",
+        handOver: "0s",
+      })).stop();
     }
     equal((await offline()).exitCode, 0);
     Deno.removeSync(`${folder}/n1/audit`, { recursive: true });
