@@ -135,6 +135,8 @@ Deno.test("every route refuses unknown options, empty selectors and empty condit
   const sender = new Sender(root.url);
   sender.actual.set('"https://west.example:4512"', `"${west.root.url}","token":"${rootToken}"`);
   sender.actual.set("file:///backups", `file://${nodes.newPath()}`);
+  // With an invalid token, the wait for the link would last until its deadline.
+  sender.actual.set("ank_aceb41ecc33bd91a_SECRET", rootToken);
 
   const accepted: string[] = [];
   const excepted: [string, RouteDescription, Call][] = [];
