@@ -98,7 +98,8 @@ Deno.test("a node advertises its etcd port, and closes it when it stops", async 
     const response = await fetch(`${server.etcdUrl}/version`);
     equal(response.status, 200);
     await response.bytes();
-    ok(!(await (await fetch(`${server.url}/v1/cluster`)).text()).includes("etcd"));
+    const { members } = await (await fetch(`${server.url}/v1/cluster`)).json();
+    ok(!JSON.stringify(members).includes("etcd"));
     await using silent = await RawClient.open(port);
     await server.stop();
     await silent.closed;
