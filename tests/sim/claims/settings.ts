@@ -130,6 +130,11 @@ export async function exchangeMember(stage: Stage, truth: SettingsTruth): Promis
   const { random, primary } = stage;
   await addNode(stage, { ownRetentionMs: drawOne(random, retentionsMs) });
   await checkSettings(stage, truth);
+  // Before version 20, an operator cannot accept a layout with fewer replicas, so it would never be green.
+  const canAccept = primary.site.members.values().every(({ node }) =>
+    node.parts.mark.version >= 20
+  );
+  if (!canAccept && primary.size.dataCount <= stage.plan.replicaCount) return;
   const name = drawOne(random, primary.dataNodes);
   truth.flagsMs.delete(name);
   const others = primary.serving.filter((other) => other !== name);
