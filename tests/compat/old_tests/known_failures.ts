@@ -22,6 +22,46 @@ export type Edit = readonly [before: string, after: string];
 
 export const knownFailures: readonly KnownFailure[] = [
   {
+    change: "shows how far a cluster has received",
+    tests: {
+      "tests/server/cli/admin/link_verb_test.ts": [
+        "link sends its orders, and says in which state the link is",
+      ],
+    },
+  },
+  {
+    change: "site's increments and fields",
+    tests: {
+      "tests/server/cli/backup/restore_prefix_test.ts": [
+        "restore --prefix lists and leaves what has changed since the difference was taken",
+      ],
+    },
+  },
+  {
+    change: "start a node with `--reinstate-token`",
+    tests: {
+      "tests/server/cli/cluster/permissions_test.ts": [
+        "narrowestCommand() knows each field that may name a place",
+      ],
+    },
+  },
+  {
+    change: "printed commands copy and start a node in one line",
+    tests: {
+      "tests/server/cli/setup/steps_test.ts": [
+        "the printed steps put a node's files where each kind of installation reads them",
+      ],
+    },
+  },
+  {
+    change: "The folders of `server/` are regrouped",
+    tests: {
+      "tests/server/cli/loading_test.ts": [
+        "an HTTP worker does not load the code that runs or restores a node",
+      ],
+    },
+  },
+  {
     change: "nor can one with a root token that no member has",
     edits: {
       "tests/server/cli/admin/audit_verb_test.ts": [
