@@ -231,6 +231,13 @@ export const ruleBugs: readonly PlantedBug[] = [
     ...inSessions,
   },
   {
+    name: "rule: a lost renewal of a counter is not listed",
+    file: "sharding/shard/conflicts/rule.ts",
+    find: "renewal ? withRenewal(write, renewal) : write",
+    replace: "write",
+    ...inSessions,
+  },
+  {
     name: "rule: a value is dropped although its expiry may move",
     file: "sharding/shard/conflicts/record.ts",
     find: "links.mergeRules !== undefined && outlivesExpiry(write)",

@@ -15,6 +15,7 @@
  *
  * @module
  */
+import { renewalOf } from "./renewal.ts";
 import { byRank, expiryOfWrite, hadLost, knew, type Stamp, type Write } from "./write.ts";
 
 /** Identifies a write that is no amount. */
@@ -95,7 +96,8 @@ export function lifetimeOf(write: Write): Lifetime | undefined {
 /** Returns the change that gave a write its expiry. One without a lifetime has made it itself. */
 export function changeOf(write: Write): ExpiryChange {
   const { identity, version, rank } = write;
-  return lifetimeOf(write)?.change ?? { identity, version, rank, kind: "set" };
+  const kind = renewalOf(write)?.isShortening ? "shortened" : "set";
+  return lifetimeOf(write)?.change ?? { identity, version, rank, kind };
 }
 
 /** Returns whether a record has to retain the value of a write after its expiry, which may still move. */

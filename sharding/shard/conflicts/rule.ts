@@ -20,6 +20,7 @@ import {
   originOf,
 } from "./lifetime.ts";
 import { fieldsOf } from "./merge.ts";
+import { renewalOf, withRenewal } from "./renewal.ts";
 import {
   byRank,
   expiryOfWrite,
@@ -125,8 +126,13 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
     const amount = nextAmount(continued, { ...local, envelope, delta: intent.delta }, view);
     // A delete or an expired value stays beneath: without it an older loser would stand there.
     writes = [...writes.filter((one) => one !== own), amount];
+    // A new expiry is that of the whole counter, which an amount cannot state.
+    const isRenewal = local.mergeRules !== undefined && view.envelope !== undefined &&
+      expiryOfWrite({ envelope }) !== expiryOfWrite({ envelope: view.envelope });
     // Its client must read what it was answered. The expiry may be another, or the last digit of a fraction.
-    const sum = intent.kind === "sum" ? viewOf(writes, version, local).envelope : undefined;
+    const sum = intent.kind === "sum" && !isRenewal
+      ? viewOf(writes, version, local).envelope
+      : undefined;
     if (sum !== undefined && isSameValue(sum, envelope)) return { writes, droppedCount };
   }
   const next = nextTop(writes, local, view);
@@ -171,10 +177,16 @@ function withLifetime(
     readonly lost: readonly Write[];
   },
 ): Write {
-  if (write.kind === "none" || write.kind === "sum") return write;
+  if (write.kind === "none") return write;
   const { identity, version, intent, isMerging = false } = local;
   const { base, envelope } = view;
   const [before, at] = [envelope && expiryOfWrite({ envelope }), expiryOfWrite(write)];
+  if (write.kind === "sum") {
+    const renewal = before !== undefined && at !== before
+      ? { isShortening: at < before }
+      : base && renewalOf(base);
+    return renewal ? withRenewal(write, renewal) : write;
+  }
   const isPut = intent === undefined || intent.isReplacing === true;
   const isPlain = isPut && !isMerging && Math.min(at, before ?? at) === Infinity;
   if (isPlain) return write;

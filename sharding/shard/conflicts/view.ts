@@ -54,6 +54,7 @@ import {
   outlivesExpiry,
 } from "./lifetime.ts";
 import { type Merge, mergeOf } from "./merge.ts";
+import { isLostRenewal } from "./renewal.ts";
 import type { LinkSettings, MergeRules } from "./settings.ts";
 import { byRank, expiryOfWrite, hadLost, nameText, type Note, type Write } from "./write.ts";
 
@@ -178,16 +179,23 @@ export function viewOf(writes: readonly Write[], now: number, rules: ViewRules):
   }
   const isPlain = counted.length === 0 && run.length <= 1;
   const envelope = isPlain ? whole?.envelope : sumOf({ totals, value, counted });
+  // These are judged last, because the expiry of the key may be that of an amount.
+  const renewals = mergeRules === undefined ? none : shown.filter((write) =>
+    write !== top && isLostRenewal(write, {
+      expiry: envelope && expiryOfWrite({ envelope }),
+      isOver: isOver(write, now),
+    })
+  );
   return {
     envelope,
     top,
     base,
     ending,
-    shown: [...shown, ...expired, ...counted],
-    lost,
+    shown: [...shown.filter((write) => !renewals.includes(write)), ...expired, ...counted],
+    lost: [...lost, ...renewals],
     merge,
     expiry,
-    outlived,
+    outlived: [...outlived, ...renewals],
     expired,
   };
 }

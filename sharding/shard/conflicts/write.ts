@@ -72,7 +72,7 @@ export interface Write extends WriteName {
   readonly rank: number;
   /** As in the tree. That of `none` has no bytes, and an expiry if it stands for a value that has expired. */
   readonly envelope: Uint8Array;
-  /** Each amount as its writer had met it, by birth. */
+  /** Each amount as its writer had met it, by birth. A renewal has one more note (`renewal.ts`). */
   readonly noted?: ReadonlyMap<string, Note>;
   /** Of `add`: the name of the first write of this amount. */
   readonly birth?: string;

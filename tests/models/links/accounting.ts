@@ -17,21 +17,25 @@ export interface Account {
   readonly lost: readonly string[];
 }
 
+const secondMicros = 1_000_000;
+
 /** Returns whether one deed had observed another. */
 export type Knows = (deed: Deed, other: Deed) => boolean;
 
 /** Throws if a deed of a current cluster is neither reflected, nor overwritten, nor listed. */
 export function judgeAccount(deeds: readonly Deed[], account: Account, knows: Knows): void {
-  // The renewals of a counter are never listed.
-  if (deeds.some(({ delta }) => delta !== undefined)) return;
   const writes = deeds.filter(({ made }) => made.length > 0);
+  const isCounter = deeds.some(({ delta }) => delta !== undefined);
   judgeUpdates(writes, account);
   judgeTouches(writes, account, knows);
   for (const deed of writes.filter((one) => one.mergeRules && changesExpiry(one))) {
+    // The TTL of an increment that creates its key applies only to that increment.
+    if (deed.kind === "add" && deed.expiryBefore === undefined) continue;
     const at = deed.expiry ?? Infinity;
     const isShortening = at < (deed.expiryBefore ?? 0);
     const isCoveredBy = (other = Infinity) =>
-      other === at || (!isShortening && at < other && other < Infinity);
+      other === at || (isCounter && Math.abs(other - at) <= secondMicros) ||
+      (!isShortening && at < other && other < Infinity);
     const isAccounted = (account.text !== undefined && isCoveredBy(account.expiry)) ||
       deeds.some((other) =>
         other === deed || knows(other, deed)
@@ -40,6 +44,8 @@ export function judgeAccount(deeds: readonly Deed[], account: Account, knows: Kn
       );
     ok(isAccounted, `The expiry ${at} is lost without a conflict`);
   }
+  // The renewals of a counter are listed, but do not merge with other changes of the expiry.
+  if (isCounter) return;
   if (account.text === undefined || writes.some((one) => one.mergeRules !== "shared")) return;
   const changes = writes.filter(changesExpiry);
   const isCurrent = changes.some((deed) =>

@@ -16,7 +16,7 @@ import {
 import { takenValue } from "../../../sharding/shard/conflicts/conflicts.ts";
 import { readRecord } from "../../../sharding/shard/conflicts/record.ts";
 import { type Intent, lostCountMax } from "../../../sharding/shard/conflicts/rule.ts";
-import { isOver, viewOf } from "../../../sharding/shard/conflicts/view.ts";
+import { expiryOfWrite, isOver, viewOf } from "../../../sharding/shard/conflicts/view.ts";
 import { nameText, type Write } from "../../../sharding/shard/conflicts/write.ts";
 import { decodeValue } from "../../../sharding/shard/model/value.ts";
 import { envelopeOf, textOf } from "../../sharding/shard/conflicts/fixture.ts";
@@ -43,6 +43,7 @@ export const sessions = [
   ["constant", "checked constant", "checked constant", "touch", "delete", "checked delete"],
   ["document", "patch", "patch", "touch", "touch"],
   ["add", "add", "touch", "touch", "number"],
+  ["add", "add", "add", "touch", "touch", "delete", "max", "decide"],
   ["document", "patch", "patch", "touch", "checked delete", "word", "decide"],
 ] as const;
 
@@ -109,8 +110,12 @@ export class Clients {
     const losers = before.lost.filter(({ isAmount }) => !isAmount).map(nameText);
     const stillLost = after.lost.map(nameText);
     // A loser that has the value which is written now has nothing more to say, nor has one whose own TTL is over.
+    // Nor has the renewal of a counter that now gets the expiry that it asked for.
+    const isFulfilled = (one: Write) =>
+      one.kind === "sum" && text !== undefined && after.held.includes(nameText(one)) &&
+      (expiry ?? Infinity) >= expiryOfWrite(one) - 1_000_000;
     const ended = before.lost.filter((one) =>
-      !isOver(one, context.version) && losers.includes(nameText(one)) &&
+      !isOver(one, context.version) && !isFulfilled(one) && losers.includes(nameText(one)) &&
       !stillLost.includes(nameText(one)) &&
       !(after.held.includes(nameText(one)) && (textOf(one.envelope) || undefined) === text)
     );

@@ -207,6 +207,62 @@ Deno.test("An increment lasts as long as its counter, which another site has tou
   deepEqual(await outcome(all, "added"), [25, touchedAt + hourMicros, 0]);
 });
 
+// Guarantee: REP-2
+for (const [release, shape] of [["this", {}], ["the previous", previous]] as const) {
+  Deno.test(`A lost renewal of a counter is listed, beside a third site of ${release} release`, async () => {
+    await using all = await linked({ east: {}, west: {}, third: shape });
+    const [east, west] = all.sites.values();
+    type Change = (key: string) => Mutation;
+    const renew = (hours: number): Change => (key) => touch(key, hours * hourMicros);
+    const add = (hours: number): Change => (key) => (
+      { op: "add", key, operand: 1, ttlMicros: hours * hourMicros }
+    );
+    // The change in east, the later one in west, the value, and the number of conflicts.
+    const cases: Record<string, [Change, Change, number | undefined, number]> = {
+      longer: [renew(3), renew(2), 1, 1],
+      covered: [renew(2), renew(3), 1, 0],
+      shortened: [renew(0.5), renew(2), 1, 1],
+      added: [add(3), renew(2), 2, 1],
+      sliding: [add(2), add(2), 3, 0],
+      replaced: [renew(3), (key) => set(key, 7, 2 * hourMicros), 7, 1],
+      deleted: [renew(3), (key) => ({ op: "delete", key }), undefined, 1],
+    };
+    const entries = Object.entries(cases);
+    await commit(east, entries.map(([key]) => add(1)(key)));
+    let renewedAt = 0;
+    await apart(
+      all,
+      async () => renewedAt = await commit(east, entries.map(([key, [first]]) => first(key))),
+      () => commit(west, entries.map(([key, [, second]]) => second(key))),
+    );
+    for (const [key, [, , value, conflictCount]] of entries) {
+      const [shown, , count] = await outcome(all, key);
+      deepEqual([shown, count], [value, conflictCount], key);
+    }
+    const [{ name }] = (await read(west, "added")).conflicts;
+    await west.run({ kind: "resolve", key: "added", name, take: "lost" });
+    await commit(west, [renew(4)("longer")]);
+    await all.settled();
+    deepEqual(await outcome(all, "added"), [2, renewedAt + 3 * hourMicros, 0]);
+    equal((await read(east, "longer")).conflicts.length, 0);
+  });
+}
+
+Deno.test("An increment with a TTL renews the increments of other sites", async () => {
+  await using all = await linked({ east: {}, west: {} });
+  const [east, west] = all.sites.values();
+  await commit(west, [{ op: "add", key: "k", operand: 5, ttlMicros: 5 * secondMicros }]);
+  await all.settled();
+  const renewedAt = await commit(east, [{
+    op: "add",
+    key: "k",
+    operand: 1,
+    ttlMicros: hourMicros,
+  }]);
+  await all.clock.sleep(20_000);
+  deepEqual(await outcome(all, "k"), [6, renewedAt + hourMicros, 0]);
+});
+
 Deno.test("A conditional put without a TTL that wins does not take the loser's TTL", async () => {
   await using all = await linked({ east: { shardCount: 3 }, west: {} });
   const [east, west] = all.sites.values();

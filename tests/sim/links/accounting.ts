@@ -6,6 +6,8 @@
  * The difference is the write's **effect**: words that it has added, a deletion, or another expiry. Each must be
  * accounted for. In addition, two updates with one result do not both count, and a write competes only for its effect.
  *
+ * Of a counter, only the changes of its expiry are checked here. `oracle.ts` judges sums.
+ *
  * A site of the previous release follows its own rules, so only the words and deletions of its writes are checked.
  *
  * @module
@@ -43,14 +45,18 @@ export interface Balance {
   readonly lost: readonly { readonly id: string; readonly state: State | undefined }[];
   /** Set if every site runs this release. */
   readonly mergesExpiries: boolean;
+  readonly isCounter: boolean;
 }
 
 type Rule = (entry: Entry, all: readonly Entry[], balance: Balance) => string | undefined;
 
 /** Returns the first write of a key that is not accounted for, with the reason; undefined if there is none. */
 export function whyNotAccounted(all: readonly Entry[], balance: Balance): string | undefined {
+  const rules = balance.isCounter
+    ? [lostExpiry]
+    : [lostWord, lostDeletion, lostExpiry, lostUpdate, revival, oldExpiry];
   for (const entry of all) {
-    for (const rule of [lostWord, lostDeletion, lostExpiry, lostUpdate, revival, oldExpiry]) {
+    for (const rule of rules) {
       const why = rule(entry, all, balance);
       if (why !== undefined) return `${entry.id} (${entry.kind}) ${why}`;
     }
@@ -73,13 +79,16 @@ const lostDeletion: Rule = (entry, all, { shown, lost }) => {
   return isAccounted ? undefined : "is overridden without a conflict";
 };
 
-const lostExpiry: Rule = (entry, all, { shown, lost }) => {
+const lostExpiry: Rule = (entry, all, { shown, lost, isCounter }) => {
   if (entry.isPrevious || !changesExpiry(entry)) return undefined;
+  // The TTL of an increment that creates its key applies only to that increment.
+  if (entry.kind === "add" && entry.before === undefined) return undefined;
   const { expiry } = entry.after;
   const isShortening = expiry < (entry.before?.expiry ?? 0);
   // A key that lives longer fulfills an extension.
   const fulfills = (state?: State) =>
     state !== undefined && (state.expiry === expiry ||
+      (isCounter && Math.abs(state.expiry - expiry) <= 1_000_000) ||
       (!isShortening && expiry < state.expiry && state.expiry < Infinity));
   const isAccounted = fulfills(shown) ||
     lost.some(({ id, state }) => id === entry.id || fulfills(state)) ||

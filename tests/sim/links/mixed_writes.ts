@@ -2,7 +2,7 @@
  * Bursts in which all sites apply writes of every kind to one key, under any policy. `accounting.ts` judges them.
  *
  * Each write is followed by a read of the key's history, for the states before and after it. A key is not judged if
- * that fails, or the outcome of a write is unknown. Counters have their own oracle (`oracle.ts`).
+ * that fails, or the outcome of a write is unknown. The sums of counters have their own oracle (`oracle.ts`).
  *
  * @module
  */
@@ -86,6 +86,22 @@ const kinds: Readonly<Record<string, Kind>> = {
   },
 };
 
+const counterKinds: Readonly<Record<string, Kind>> = {
+  "add": {
+    make: ({ key, optionalTtl }) =>
+      transaction({ op: "add", key, operand: 1, ttlMicros: optionalTtl }),
+  },
+  "put number": {
+    make: ({ key, optionalTtl: ttlMicros }) => (
+      { kind: "put", key, value: { ...valueOf("10", "application/json"), ttlMicros } }
+    ),
+  },
+  "touch": kinds.touch,
+  "delete": kinds.delete,
+};
+const allKinds = { ...kinds, ...counterKinds };
+const counterMark = "/counter/";
+
 /** See the module. */
 export class MixedWrites {
   readonly #stage: Stage;
@@ -118,6 +134,7 @@ export class MixedWrites {
             { id: lost.token, state: stateOf(lost.value) }
           )),
           mergesExpiries: current.length === sites.length,
+          isCounter: key.includes(counterMark),
         };
         const why = entries && whyNotAccounted(entries, balance);
         if (why === undefined) continue;
@@ -135,10 +152,11 @@ export class MixedWrites {
       ...[prefixes[0], prefixes[0], mergedPrefix, mergedPrefix, mergedPrefix],
       ...[keptPrefix, homedPrefix],
     ]);
-    const key = `${prefix}mixed/${this.#entries.size}`;
+    const isCounter = random.below(4) === 0;
+    const key = `${prefix}mixed${isCounter ? counterMark : "/"}${this.#entries.size}`;
     this.#entries.set(key, []);
     const isDocument = random.below(4) > 0;
-    const some = drawSubset(random, Object.keys(kinds), { countMin: 1 });
+    const some = drawSubset(random, Object.keys(isCounter ? counterKinds : kinds), { countMin: 1 });
     const names = Array.from({ length: 1 + random.below(3) }, () => drawOne(random, some));
     if (random.below(2) === 0) names.push("touch");
     const write = async (site: Site, choice: readonly string[], count: number) => {
@@ -150,7 +168,7 @@ export class MixedWrites {
         await pause(this.#stage, 0, 30);
       }
     };
-    if (random.below(6) > 0) await write(drawOne(random, sites), ["put"], 1);
+    if (random.below(6) > 0) await write(drawOne(random, sites), [isCounter ? "add" : "put"], 1);
     await pause(this.#stage, 0, 300);
     await Promise.all(sites.map((site) => write(site, names, 1 + random.below(3))));
   }
@@ -167,7 +185,7 @@ export class MixedWrites {
     const version = seen.value?.version;
     const id = `${site.name}-mixed-${++this.#idCount}`;
     const ttlMicros = ttlMicrosMin + random.below(1_000) * 10_000_000;
-    const { make, isDerived = false, isTouch = false } = kinds[name];
+    const { make, isDerived = false, isTouch = false } = allKinds[name];
     const command = make({
       ...{ ...given, first: given.first ?? version, version, ttlMicros },
       word: `w${this.#idCount}`,
