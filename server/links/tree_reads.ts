@@ -415,13 +415,11 @@ async function changedKeys(
     for (const { key, entry } of changes) {
       const before = changed.get(key);
       if (before !== undefined) {
-        Object.assign(before, { isOnlyRecord: false, lastVersion: version });
-      } else {changed.set(key, {
-          key,
-          version,
-          lastVersion: version,
-          isOnlyRecord: entry !== undefined,
-        });}
+        before.isOnlyRecord = false;
+        before.lastVersion = version;
+      } else {
+        changed.set(key, { key, version, lastVersion: version, isOnlyRecord: entry !== undefined });
+      }
     }
   }
   return { changed: [...changed.values()], version, stop: Infinity };

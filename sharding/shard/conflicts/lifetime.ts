@@ -15,6 +15,7 @@
  *
  * @module
  */
+import { base36 } from "../model/base36.ts";
 import { renewalOf } from "./renewal.ts";
 import { byRank, expiryOfWrite, hadLost, knew, type Stamp, type Write } from "./write.ts";
 
@@ -74,7 +75,7 @@ export function lifetimeText(lifetime: Lifetime, write: Stamp): string {
   if (origin === undefined && byRank(change, write) === 0) return mark + flags.toString(36);
   const numbers = [flags, change.identity, change.version, change.rank];
   if (origin !== undefined) numbers.push(origin.identity, origin.version);
-  return mark + numbers.map((number) => number.toString(36)).join(".");
+  return mark + numbers.map(base36).join(".");
 }
 
 /** Returns the lifetime of a write; undefined if it needs none, and for any write of release 0.6.0. */
@@ -94,10 +95,10 @@ export function lifetimeOf(write: Write): Lifetime | undefined {
 }
 
 /** Returns the change that gave a write its expiry. One without a lifetime has made it itself. */
-export function changeOf(write: Write): ExpiryChange {
+export function changeOf(write: Write, lifetime = lifetimeOf(write)): ExpiryChange {
   const { identity, version, rank } = write;
   const kind = renewalOf(write)?.isShortening ? "shortened" : "set";
-  return lifetimeOf(write)?.change ?? { identity, version, rank, kind };
+  return lifetime?.change ?? { identity, version, rank, kind };
 }
 
 /** Returns whether a record has to retain the value of a write after its expiry, which may still move. */
@@ -162,8 +163,8 @@ export function isRenewedBy(amount: Write, top: Write): boolean {
 }
 
 /** Returns the write that gave a write its value. */
-export function originOf(write: Write): Origin {
-  return lifetimeOf(write)?.origin ?? write;
+export function originOf(write: Write, lifetime = lifetimeOf(write)): Origin {
+  return lifetime?.origin ?? write;
 }
 
 /** Returns whether a write is a `touch` of a value that the top has too, or has overwritten. */

@@ -20,11 +20,12 @@
 import { Buffer } from "node:buffer";
 import {
   ByteReader,
-  ByteWriter,
+  type ByteWriter,
   invariant,
   latin1Bytes,
   latin1Decode,
   UnknownFormatError,
+  writePooled,
 } from "../../../storage/env/mod.ts";
 import { linkSpaces } from "../../../storage/mod.ts";
 import { treeKeyOf, versionCharacters } from "../model/key_codec.ts";
@@ -85,7 +86,6 @@ const noBytes = new Uint8Array(0);
 /** The `lostSince` of nearly all records. */
 export const noneLost: ReadonlyMap<Write, number> = new Map();
 const noEntries: readonly string[] = [];
-const out = new ByteWriter(1_024);
 
 /** Reads the record of a key. @throws {StorageError} @throws {MalformedBytesError} */
 export function readRecord(key: string, reading: RecordReading): StoredRecord {
@@ -221,7 +221,8 @@ export function entryWrites(
 ): EntryWrite[] {
   const { before, record, view } = change;
   const wanted = new Map<string, Uint8Array>();
-  const bytes = record && encodeRecord(key, { record, view, links }, wanted);
+  const bytes = record &&
+    writePooled((out) => encodeRecord(out, { key, record, view, links }, wanted));
   const changes: EntryWrite[] = [];
   if (bytes !== undefined || before.isStored) {
     changes.push({ entry: linkSpaces.record + key, bytes });
@@ -233,10 +234,11 @@ export function entryWrites(
   const lost = record === undefined ? [] : view.lost;
   const hasNew = lost.some((write) => !before.lostSince.has(write));
   if (lost.length > 0 && (hasNew || lost.length !== before.lostSince.size)) {
-    out.clear();
-    out.varint(lost.length);
-    out.u8(hasNew ? 1 : 0);
-    changes.push({ entry: marker, bytes: out.copy() });
+    const bytes = writePooled((out) => {
+      out.varint(lost.length);
+      out.u8(hasNew ? 1 : 0);
+    });
+    changes.push({ entry: marker, bytes });
   }
   for (const entry of before.entries) {
     const isWanted = entry === marker ? lost.length > 0 : wanted.has(entry);
@@ -262,15 +264,14 @@ export function decodeMarker(bytes: Uint8Array): { lostCount: number; hasNew: bo
 
 /** @param envelopes Gets those that need entries of their own. */
 function encodeRecord(
-  key: string,
-  { record, view, links }: { record: KeyRecord; view: View; links: LinkSettings },
+  out: ByteWriter,
+  { key, record, view, links }: { key: string; record: KeyRecord; view: View; links: LinkSettings },
   envelopes: Map<string, Uint8Array>,
-): Uint8Array {
+): void {
   const { envelope: shown } = view;
   const expiry = shown === undefined ? 0 : expiryOfWrite({ envelope: shown });
   const storedIdentity = ({ identity, version }: Stamp) =>
     identity === identityAt(links, version) ? 0 : identity;
-  out.clear();
   out.u8(recordFormat);
   out.varint(record.toldAt);
   out.varint(record.dueAt);
@@ -295,7 +296,6 @@ function encodeRecord(
     out.varint(record.lostSince.get(write) ?? 0);
     encodeWrite(out, stored);
   });
-  return out.copy();
 }
 
 /** Returns the writer of a value that expires. A conflict still names it when the key has no value any more. */

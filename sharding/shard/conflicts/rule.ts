@@ -137,7 +137,7 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
   }
   const next = nextTop(writes, local, view);
   const left = writes.filter((one) =>
-    one.isAmount || !view.shown.includes(one) || nameText(one) === next.root
+    one.isAmount || !view.shown.includes(one) || (next.root && nameText(one) === next.root)
   );
   const lost = left.filter(({ isAmount }) => !isAmount);
   const top = local.mergeRules === undefined ? next : withLifetime(next, { local, view, lost });
@@ -191,7 +191,8 @@ function withLifetime(
   const isPlain = isPut && !isMerging && Math.min(at, before ?? at) === Infinity;
   if (isPlain) return write;
   const isTouch = base !== undefined && intent?.kind === "sum" && intent.delta === undefined;
-  const seen = base && (view.expiry?.change ?? changeOf(base));
+  const former = base && lifetimeOf(base);
+  const seen = base && (view.expiry?.change ?? changeOf(base, former));
   const isKept = seen !== undefined && at === before;
   const change: ExpiryChange = isKept ? seen : {
     identity,
@@ -207,8 +208,8 @@ function withLifetime(
     isShared: local.mergeRules === "shared",
     isFlexible: isKept || isTouch || isMerging,
     isContested: lost.length > 0,
-    isUpdate: isTouch ? lifetimeOf(base)?.isUpdate === true : intent?.kind === "derived",
-    origin: !isTouch ? undefined : isMixed ? write : originOf(base),
+    isUpdate: isTouch ? former?.isUpdate === true : intent?.kind === "derived",
+    origin: !isTouch ? undefined : isMixed ? write : originOf(base, former),
   }, write);
   if (!isTouch) return { ...write, root };
   const isTied = lost.some(({ rank }) => rank === base.rank);

@@ -180,12 +180,14 @@ export function viewOf(writes: readonly Write[], now: number, rules: ViewRules):
   const isPlain = counted.length === 0 && run.length <= 1;
   const envelope = isPlain ? whole?.envelope : sumOf({ totals, value, counted });
   // These are judged last, because the expiry of the key may be that of an amount.
-  const renewals = mergeRules === undefined ? none : shown.filter((write) =>
-    write !== top && isLostRenewal(write, {
-      expiry: envelope && expiryOfWrite({ envelope }),
-      isOver: isOver(write, now),
-    })
-  );
+  const renewals = mergeRules === undefined
+    ? none
+    : shown.filter((write) =>
+      write !== top && isLostRenewal(write, {
+        expiry: envelope && expiryOfWrite({ envelope }),
+        isOver: isOver(write, now),
+      })
+    );
   return {
     envelope,
     top,

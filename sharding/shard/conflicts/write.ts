@@ -199,7 +199,7 @@ export function decodeWrite(reader: ByteReader): Write {
   const [birth, floor] = kind === "add" ? decodeNote(reader) : [];
   const root = (head & flagRoot) === 0 ? undefined : reader.latin1Prefixed();
   const envelope = reader.bytesPrefixed();
-  return {
+  const write = {
     identity,
     version,
     isAmount,
@@ -212,9 +212,10 @@ export function decodeWrite(reader: ByteReader): Write {
     root,
     past,
     fields,
-    ...(head & flagExact) !== 0 && { isExact: true },
-    ...isDerived && { isDerived },
   };
+  const isExact = (head & flagExact) !== 0;
+  if (!isExact && !isDerived) return write;
+  return { ...write, ...isExact && { isExact }, ...isDerived && { isDerived } };
 }
 
 /** Appends what is known. */
@@ -228,7 +229,9 @@ export function encodeSeen(out: ByteWriter, seen: Seen): void {
 
 /** Reads what is known. @throws {MalformedBytesError} */
 export function decodeSeen(reader: ByteReader): Seen {
-  return new Map(reader.list(() => [reader.varint(), reader.varint()] as const));
+  const seen = new Map<number, number>();
+  for (let count = reader.varint(); count > 0; count--) seen.set(reader.varint(), reader.varint());
+  return seen;
 }
 
 /** Appends a number as JSON text, whose rounding the language fixes. */

@@ -15,6 +15,7 @@
  *
  * @module
  */
+import { base36 } from "./base36.ts";
 import { type WriterNames, writerNames } from "./value.ts";
 
 const effectCodes = { replace: "v", add: "a", edit: "f", merge: "m" } as const;
@@ -116,10 +117,4 @@ export function attributionOf(writer: string, version: number): Attribution {
 /** Returns the time of a received change at its site; undefined for a local one, and if it is unknown. */
 export function originTimeOf({ cluster, origins }: Attribution): number | undefined {
   return cluster === undefined ? undefined : origins?.[0].time;
-}
-
-/** Every replicated write has a time, and `toString` is several times faster for small integers. */
-function base36(version: number): string {
-  const high = Math.floor(version / 36 ** 5);
-  return (high | 0).toString(36) + ((version - high * 36 ** 5) | 0).toString(36).padStart(5, "0");
 }
