@@ -12,6 +12,7 @@
  */
 import { hasMovedExpiry } from "../../sharding/shard/conflicts/lifetime.ts";
 import type { Write } from "../../sharding/shard/conflicts/write.ts";
+import { withoutDetails } from "../../sharding/shard/model/origin.ts";
 import { valueWriter, withWriter } from "../../sharding/shard/model/value.ts";
 import type { Row } from "./directory.ts";
 import { mergesExpiries } from "./merge_rules.ts";
@@ -71,14 +72,11 @@ export function neededBy(
   return capabilities.find((one) => keys.some(({ fresh }) => requirements[one].isNeededBy(fresh)));
 }
 
-/**
- * Returns a key for a peer below cluster version 20, whose writers end with the name of their site. Release 0.6.0 would
- * take the details of an origin for a part of that name, and could not adopt the site's jobs.
- */
+/** Returns a key for a peer below cluster version 20, which may show the details of an origin as a part of its node. */
 export function withoutOriginDetails(key: PageKey): PageKey {
   const fresh = key.fresh.map((write) => {
     const { envelope } = write;
-    const writer = valueWriter(envelope, 0, envelope.length).split("\n", 3).join("\n");
+    const writer = withoutDetails(valueWriter(envelope, 0, envelope.length));
     return { ...write, envelope: withWriter(envelope, writer) };
   });
   return { ...key, fresh };

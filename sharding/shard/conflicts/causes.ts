@@ -14,6 +14,7 @@ import {
   detailsOf,
   type Effect,
   hasDetails,
+  joinedOrigins,
   unknownAttribution,
   withDetails,
 } from "../model/origin.ts";
@@ -65,7 +66,7 @@ export function attributedValue(
   });
   const flags = roleFlagsOf(writerOf({ envelope }));
   const role = flags?.isCopy ? "copy" : flags ? "receipt" : "job";
-  return withWriter(envelope, writerWithRole(origins.join("\n"), role));
+  return withWriter(envelope, writerWithRole(joinedOrigins(origins), role));
 }
 
 /**

@@ -41,8 +41,10 @@ export function owningWriter(key: string, writer: string, reading: RecordReading
  * @param writer The writer of the value's envelope.
  */
 export function ownerOf(key: string, writer: string, links: LinkSettings): string | undefined {
-  const cluster = writer.split("\n", 3).at(2);
-  if (!cluster) return undefined;
+  const labelAt = writer.indexOf("\n") + 1;
+  const clusterAt = labelAt === 0 ? 0 : writer.indexOf("\n", labelAt) + 1;
+  if (clusterAt === 0) return undefined;
+  const cluster = writer.slice(clusterAt);
   // A restored cluster gets its own later writes back from its peers.
   return cluster === links.name || policyOf(links, key)?.kind === "home" ? undefined : cluster;
 }

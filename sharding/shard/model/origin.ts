@@ -2,25 +2,27 @@
  * The origins of a version of a key: the writes that caused its commit, each with its site, token and time.
  *
  * They are stored in the writer of the value or the tombstone, so they last as long as the version, also in archives.
- * An origin has four lines. Releases up to 0.6.0 read the first three lines of the first one.
  *
  * ```
- * node "/" token
- * label
- * site, or nothing for a local write
- * effect " " time " " [earliest] [" " increment]      times in base 36
+ * writer:  node ["~" details {"~" further origin}] "/" token ["\n" label ["\n" site]]
+ * details: effect "," time "," [earliest] ["," increment]      times in base 36
  * ```
  *
- * On disk and on the wire: only add fields at the end of the last line.
+ * A further origin is a writer in base64url. The details follow the node's name because release 0.6.0 only displays
+ * that, whereas it acts on the token, the label and the site: a standby of that release may be promoted.
+ *
+ * On disk and on the wire: only add fields at the end of the details.
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { base36 } from "./base36.ts";
 import { type WriterNames, writerNames } from "./value.ts";
 
 const effectCodes = { replace: "v", add: "a", edit: "f", merge: "m" } as const;
 const effects = Object.keys(effectCodes) as readonly Effect[];
-const lineCount = 4;
+/** Matches every writer: the node, the details, further origins, and the other names. */
+const partsPattern = /^([^~/\n]*)(?:~([^~/\n]*)([^/\n]*))?(.*)$/s;
 
 /** The `cluster` of a received change whose site was not recorded. No site has this name. */
 export const unknownSite = "?";
@@ -28,7 +30,7 @@ export const unknownSite = "?";
 /** How a write changed a value. `edit` changes fields, and `merge` does so beside a concurrent write. */
 export type Effect = keyof typeof effectCodes;
 
-/** What the last line of an origin says. */
+/** What an origin says beside its names. */
 export interface OriginDetails {
   readonly effect: Effect;
   /** The version of the write at its site. */
@@ -59,31 +61,43 @@ export const unknownAttribution: Attribution = {
   origins: [{ node: "", token: "", cluster: unknownSite }],
 };
 
-/** Returns a writer with details. @param site Is used unless the writer names one. */
+/** Returns a writer with other details, and no further origins. @param site Is used unless the writer names one. */
 export function withDetails(writer: string, details: OriginDetails, site = ""): string {
-  const [who, label = "", named] = writer.includes("\n") ? writer.split("\n") : [writer];
+  const { node, names } = partsOf(writer);
   const { effect, time, earliest, increment } = details;
-  const text = base36(time);
-  const times = `${text} ${
-    earliest === undefined ? "" : earliest === time ? text : base36(earliest)
-  }`;
-  const rest = increment === undefined ? "" : ` ${increment}`;
-  return `${who}\n${label}\n${named || site}\n${effectCodes[effect]} ${times}${rest}`;
+  const last = base36(time);
+  const first = earliest === undefined ? "" : earliest === time ? last : base36(earliest);
+  const rest = increment === undefined ? "" : `,${increment}`;
+  const text = `${node}~${effectCodes[effect]},${last},${first}${rest}${names}`;
+  const labelAt = names.indexOf("\n") + 1;
+  if (site === "" || names.includes("\n", labelAt)) return text;
+  return `${text}${labelAt === 0 ? "\n\n" : "\n"}${site}`;
 }
 
-/** Tells whether a writer has a line for details, without parsing it. */
+/** Returns a writer as release 0.6.0 writes it. */
+export function withoutDetails(writer: string): string {
+  const { node, names } = partsOf(writer);
+  return node + names;
+}
+
+/** Returns one writer for several that have details, with the names of the first. */
+export function joinedOrigins([first, ...others]: readonly string[]): string {
+  if (others.length === 0) return first ?? "";
+  const { node, details, names } = partsOf(first);
+  const further = others.map((one) => Buffer.from(one, "latin1").toString("base64url"));
+  return [node, details, ...further].join("~") + names;
+}
+
+/** Returns whether a writer has details, without parsing them. */
 export function hasDetails(writer: string): boolean {
-  let count = 0;
-  for (let at = writer.indexOf("\n"); at >= 0; at = writer.indexOf("\n", at + 1)) count++;
-  return count >= lineCount - 1;
+  return /^[^~/\n]*~/.test(writer);
 }
 
 /** Returns the details of the first origin in a writer, if it has valid ones. */
 export function detailsOf(writer: string): OriginDetails | undefined {
   if (!hasDetails(writer)) return undefined;
-  const line = writer.split("\n", lineCount).at(lineCount - 1) ?? "";
   const [, code, time, earliest, increment] =
-    /^(\w) ([\da-z]{1,10}) ([\da-z]{1,10})?(?: (\S*)|$)/.exec(line) ?? [];
+    /^(\w),([\da-z]{1,10}),([\da-z]{1,10})?(?:,([^,]*)|$)/.exec(partsOf(writer).details) ?? [];
   const effect = effects.find((one) => effectCodes[one] === code);
   return effect && {
     effect,
@@ -96,11 +110,11 @@ export function detailsOf(writer: string): OriginDetails | undefined {
 /** Reads the writer of the version of a key. No origin is later than that version, whatever its site's clock said. */
 export function attributionOf(writer: string, version: number): Attribution {
   const names = writerNames(writer);
-  const lines = writer.split("\n");
-  if (lines.length < lineCount - 1) return names;
+  if (names.cluster === undefined && !hasDetails(writer)) return names;
+  const further = partsOf(writer).further.split("~").slice(1)
+    .map((one) => Buffer.from(one, "base64url").toString("latin1"));
   const origins: Origin[] = [];
-  for (let start = 0; start < lines.length; start += lineCount) {
-    const text = lines.slice(start, start + lineCount).join("\n");
+  for (const text of [writer, ...further]) {
     const details = detailsOf(text);
     // An older release has copied the writer of one part into a sum.
     const isCopied = details?.effect === "add" && details.increment === undefined;
@@ -117,4 +131,9 @@ export function attributionOf(writer: string, version: number): Attribution {
 /** Returns the time of a received change at its site; undefined for a local one, and if it is unknown. */
 export function originTimeOf({ cluster, origins }: Attribution): number | undefined {
   return cluster === undefined ? undefined : origins?.[0].time;
+}
+
+function partsOf(writer: string): Record<"node" | "details" | "further" | "names", string> {
+  const [, node = "", details = "", further = "", names = ""] = partsPattern.exec(writer) ?? [];
+  return { node, details, further, names };
 }

@@ -9,7 +9,7 @@
  *              command the time to live after the command's version, in microseconds
  *    bit 7     a writer follows: node, "/", token, and perhaps a line break and a label, in UTF-8.
  *              A write that came over a link has the name of its cluster as a third line,
- *              and its time as a fourth (`origin.ts`).
+ *              and its time after the node (`origin.ts`).
  *              Leading spaces encode a role (`item_role.ts`)
  * ```
  *
@@ -464,9 +464,9 @@ export function writerNames(writer: string): WriterNames {
   const text = writerWithRole(writer, "job");
   const [who, label, cluster] = new TextDecoder().decode(latin1Bytes(text)).split("\n");
   const slash = who.indexOf("/");
-  const names = slash < 0
-    ? { node: who, token: "" }
-    : { node: who.slice(0, slash), token: who.slice(slash + 1) };
+  // The details of an origin follow the node's name (`origin.ts`).
+  const [node] = who.split(/[~/]/, 1);
+  const names = { node, token: slash < 0 ? "" : who.slice(slash + 1) };
   if (cluster !== undefined) {
     return { ...names, ...label !== "" && { label }, ...cluster && { cluster } };
   }
