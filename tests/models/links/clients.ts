@@ -87,7 +87,9 @@ export class Clients {
     const expiry = ttlMicros === undefined || text === undefined
       ? kept
       : context.version + ttlMicros;
-    const envelope = text === undefined ? undefined : envelopeOf(text, { expiry });
+    // The site tells equal writes with one version from a write that was sent twice. Real links add it in transit.
+    const writer = `\n\n${cluster.links.name}`;
+    const envelope = text === undefined ? undefined : envelopeOf(text, { expiry, writer });
     const update = intent?.isReplacing
       ? undefined
       : intent?.kind !== "sum"
@@ -97,7 +99,7 @@ export class Clients {
       : "add";
     const kind = envelope === undefined ? "delete" : update ?? "set";
     const isChecked = intent?.kind === "derived";
-    const writes = localWrites({ key, envelope, intent }, context);
+    const writes = localWrites({ key, envelope, intent }, { ...context, writer });
     const after = this.#commit(cluster, key, {
       kind,
       text,
