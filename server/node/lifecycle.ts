@@ -7,7 +7,13 @@
  * @module
  */
 export { Node } from "./node.ts";
-export { archivedKeys, planArchiveRead } from "../backup/restore/archived_keys.ts";
+export {
+  type ArchivedEntry,
+  archivedEnvelopes,
+  archivedKeys,
+  type ArchiveReadOptions,
+  planArchiveRead,
+} from "../backup/restore/archived_keys.ts";
 export * from "../backup/restore/archived_writes.ts";
 export {
   type Content,
@@ -15,6 +21,9 @@ export {
   withIncrement,
   withLostFields,
 } from "../../sharding/shard/conflicts/rebase.ts";
+export { type CatalogChanges, linkSpaces, userTreeKey } from "../../storage/mod.ts";
+export { absorbedAt } from "../../sharding/shard/reads/absorbed_writes.ts";
+export { valueExpiry } from "../../sharding/shard/model/value.ts";
 export { unknownSite } from "../../sharding/shard/model/origin.ts";
 export { restoreFolder, traceRestore } from "../backup/restore/restored_folder.ts";
 export { planRecovery, type RecoveryPlan } from "../backup/fencing/recovery_plan.ts";

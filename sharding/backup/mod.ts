@@ -233,6 +233,7 @@ export {
   treeRange,
   userKeyOf,
 } from "../shard/model/key_codec.ts";
+export { contains } from "../shard/commands/range_check.ts";
 export {
   decodeTombstone,
   decodeValue,

@@ -6,9 +6,13 @@
  */
 import type { Clock, Disk } from "../../../storage/env/mod.ts";
 import {
+  type CatalogChanges,
   checkReached,
+  endOfPrefix,
   EntryKind,
   fetchRoute,
+  linkedKeyOf,
+  linkSpaces,
   openScratch,
   type PlannedRoute,
   planRoute,
@@ -17,7 +21,9 @@ import {
 } from "../../../storage/mod.ts";
 import {
   attributionOf,
+  contains,
   decodeValue,
+  type KeyRange,
   originTimeOf,
   prefixRange,
   roleFlagsOf,
@@ -46,6 +52,14 @@ export interface KeySelection {
   readonly prefix?: string;
   /** Only the key that equals `prefix`. */
   readonly isExactKey?: boolean;
+}
+
+/** A version of a tree key. */
+export interface ArchivedEntry {
+  readonly entry: string;
+  readonly version: number;
+  /** Undefined for a tombstone. */
+  readonly bytes: Uint8Array | undefined;
 }
 
 /** Plans a read from listings and manifests alone. @throws {ArchiveError} */
@@ -90,6 +104,39 @@ export async function* archivedKeys(
       const writer = valueWriter(source, valueStart, valueEnd);
       const originTime = writer.includes("\n") && originTimeOf(attributionOf(writer, version));
       yield { key: userKeyOf(key), ...value, ...originTime && { originTime } };
+    }
+  } finally {
+    disk.removeDirectory(directory);
+  }
+}
+
+/**
+ * Yields the envelopes that the records of some linked keys store separately, as of a version.
+ *
+ * @param selection.onChanges Takes the catalog at that version.
+ * @throws {ArchiveError} `not_covered` if no route reaches the version.
+ */
+export async function* archivedEnvelopes(
+  reading: ArchiveReadOptions,
+  { to, range: keys, onChanges }: {
+    readonly to: number;
+    readonly range: KeyRange;
+    onChanges(changes: CatalogChanges): void;
+  },
+): AsyncGenerator<ArchivedEntry, void, undefined> {
+  const { store, folder, disk, scratchDirectory: directory, clock } = reading;
+  const scratch = openScratch({ disk, directory });
+  try {
+    const prefix = linkSpaces.envelope;
+    const route = await fetchRoute({ store, folder, from: 0, to, prefix }, { ...reading, scratch });
+    checkReached(route, to);
+    if (route.changes !== undefined) onChanges(route.changes);
+    const range = { start: prefix, end: endOfPrefix(prefix) };
+    using merge = await SegmentMerge.open(route.steps, { scratch, clock, keeps: "newest", range });
+    for (; merge.cursor !== undefined; merge.next()) {
+      const { key: entry, version, kind, source, valueStart, valueEnd } = merge.cursor;
+      if (kind === EntryKind.tombstone || !contains(keys, linkedKeyOf(entry))) continue;
+      yield { entry, version, bytes: source.slice(valueStart, valueEnd) };
     }
   } finally {
     disk.removeDirectory(directory);

@@ -7,6 +7,7 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import {
+  type CatalogChanges,
   changesWithin,
   endOfPrefix,
   EntryKind,
@@ -14,6 +15,7 @@ import {
   fetchSegment,
   findRoute,
   ifIntact,
+  linkedKeyOf,
   linkSpaces,
   listHistory,
   newestEndOf,
@@ -30,6 +32,7 @@ import {
 import {
   type Attribution,
   attributionOf,
+  contains,
   decodeTombstone,
   decodeValue,
   type KeyRange,
@@ -40,7 +43,7 @@ import {
   userKeyOf,
   valueWriter,
 } from "../../../sharding/backup/mod.ts";
-import type { ArchiveReadOptions } from "./archived_keys.ts";
+import type { ArchivedEntry, ArchiveReadOptions } from "./archived_keys.ts";
 
 /** A write in the archived log. */
 export interface ArchivedWrite extends Attribution {
@@ -79,6 +82,14 @@ export interface FoundWrites {
 /** Takes a write, with its value if it is a put. */
 export type WriteVisitor = (write: ArchivedWrite, value?: Omit<StoredEntry, "key">) => void;
 
+/** Takes what the records of the linked keys in a range are read from. */
+export interface RecordVisitor {
+  readonly range: KeyRange;
+  /** Takes each version of the keys, their records and their envelopes. */
+  onEntry(entry: ArchivedEntry): void;
+  onChanges(changes: CatalogChanges): void;
+}
+
 /** The log of a timeline and its ancestors. */
 export interface ArchivedLog {
   /** Its last version. */
@@ -87,7 +98,7 @@ export interface ArchivedLog {
    * Visits all writes in (from, to] in no order, and those at `from` if the log has them. If a part is missing or
    * corrupt, it stops and returns that.
    */
-  read(span: Span, visit: WriteVisitor): Promise<Span | undefined>;
+  read(span: Span, visit: WriteVisitor, records?: RecordVisitor): Promise<Span | undefined>;
 }
 
 /** The number of segments that are downloaded at once. */
@@ -144,13 +155,14 @@ export async function openLog(reading: ArchiveReadOptions): Promise<ArchivedLog>
   const log = segments.filter(({ job }) => job === undefined);
   return {
     end: newestEndOf(log),
-    async read({ from, to }, visit) {
+    async read({ from, to }, visit, records) {
       const route = routeThroughLog(log, from - 1);
       const isNeeded = (gap: Span): boolean => gap.to > from && gap.from < to;
       if (route.gaps.some(isNeeded)) return route.gaps.findLast(isNeeded);
       const steps = route.steps.filter(({ after }) => after < to)
         .map((step) => ({ ...step, to: Math.min(step.to, to) }));
-      for await (const { corrupt } of readSteps(reading, { steps, sizes, range: {}, visit })) {
+      const search = { steps, sizes, range: {}, visit, records };
+      for await (const { corrupt } of readSteps(reading, search)) {
         if (corrupt.some(isNeeded)) return corrupt.find(isNeeded);
       }
       return undefined;
@@ -161,11 +173,12 @@ export async function openLog(reading: ArchiveReadOptions): Promise<ArchivedLog>
 /** Visits the writes of some steps. After each batch of them, it yields how far back it has read. */
 async function* readSteps(
   reading: ArchiveReadOptions,
-  { steps, sizes, range, visit }: {
+  { steps, sizes, range, visit, records }: {
     readonly steps: readonly SearchStep[];
     readonly sizes: ReadonlyMap<string, number>;
     readonly range: KeyRange;
     readonly visit: WriteVisitor;
+    readonly records?: RecordVisitor;
   },
 ): AsyncGenerator<{ readonly after: number; readonly corrupt: readonly Span[] }> {
   const { store, disk, scratchDirectory: directory, clock, signal, onProgress } = reading;
@@ -185,6 +198,7 @@ async function* readSteps(
       }));
       const intact = fetched.filter((step) => step !== undefined);
       await visitWrites(intact, visit, { keys: range, scratch, clock });
+      if (records !== undefined) await visitRecords(intact, records, { scratch, clock });
       for (const step of intact) step.fetched.remove();
       readBytes += sizeOf(batch);
       onProgress?.({ readBytes, totalBytes });
@@ -252,6 +266,29 @@ async function visitWrites(
         ? { ...decodeValue(source.subarray(valueStart, valueEnd), version), ...roleFlagsOf(writer) }
         : undefined,
     );
+  }
+}
+
+/** Visits the catalog changes in some segments, and the entries from which records are read. */
+async function visitRecords(
+  steps: readonly (SearchStep & { readonly fetched: FetchedSegment })[],
+  { range: keys, onEntry, onChanges }: RecordVisitor,
+  reading: { readonly scratch: Scratch; readonly clock: Clock },
+): Promise<void> {
+  for (const step of steps) {
+    const changes = changesWithin(step.fetched.metadata.changes, step);
+    if (changes !== undefined) onChanges(changes);
+  }
+  const spaces = [linkSpaces.envelope, linkSpaces.record]
+    .map((start) => ({ range: { start, end: endOfPrefix(start) }, keyOf: linkedKeyOf }));
+  for (const { range, keyOf } of [{ range: treeRange(keys), keyOf: userKeyOf }, ...spaces]) {
+    using merge = await SegmentMerge.open(steps, { ...reading, keeps: "all", range });
+    for (; merge.cursor !== undefined; merge.next()) {
+      const { key: entry, version, kind, source, valueStart, valueEnd } = merge.cursor;
+      if (!contains(keys, keyOf(entry))) continue;
+      const bytes = kind === EntryKind.tombstone ? undefined : source.slice(valueStart, valueEnd);
+      onEntry({ entry, version, bytes });
+    }
   }
 }
 

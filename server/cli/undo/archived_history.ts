@@ -9,6 +9,7 @@ import { withRoleType } from "../../queues/formats/role_type.ts";
 import { findMoment, type OpenArchive } from "../backup/archive_moment.ts";
 import { CliError } from "../support/cli_error.ts";
 import { localTimeText } from "../support/moment_argument.ts";
+import { ArchivedRecords } from "./archived_records.ts";
 import type { ArchivedHistory } from "./context.ts";
 import type { PastValue } from "./ledger.ts";
 
@@ -22,18 +23,28 @@ export async function openArchivedHistory(
     end: log.end,
     versionOf: async (text) => (await findMoment(archive, text)).version,
     async copyTo(ledger, through) {
-      const { since, until, request: { range: { start, end } } } = ledger.selection;
+      const { since, until, ownSite, request: { range } } = ledger.selection;
+      const { start, end } = range;
+      using records = ownSite === undefined ? undefined : new ArchivedRecords();
       const isInRange = (key: string): boolean => start <= key && (end === undefined || key < end);
-      const gap = await log.read({ from: since, to: through }, (write, value) => {
-        const { key, version, kind: op, token, label, origins } = write;
-        if (op !== "drop" && (version <= until || origins)) ledger.countKeys(version, 1);
-        if (!isInRange(key) && !(op === "drop" && start.startsWith(key))) return;
-        ledger.addWrite(
-          key,
-          { version, op, token, label, origins },
-          value && valueOf({ ...value, key }),
-        );
-      });
+      const gap = await log.read(
+        { from: since, to: through },
+        (write, value) => {
+          const { key, version, kind: op, token, label, origins } = write;
+          if (op !== "drop" && (version <= until || origins)) ledger.countKeys(version, 1);
+          if (!isInRange(key) && !(op === "drop" && start.startsWith(key))) return;
+          ledger.addWrite(
+            key,
+            { version, op, token, label, origins },
+            value && valueOf({ ...value, key }),
+          );
+        },
+        records && {
+          range,
+          onEntry: (entry) => records.add(entry),
+          onChanges: (changes) => records.declare(changes),
+        },
+      );
       if (gap !== undefined) {
         throw new CliError(
           "not_covered",
@@ -42,6 +53,7 @@ export async function openArchivedHistory(
         );
       }
       if (ledger.tally.selectedCount === 0) return;
+      await records?.copyAbsorbed(ledger, reading);
       const dropped = ledger.droppedPrefixes;
       for await (const entry of archivedKeys(reading, { to: since, prefix: start })) {
         const { key } = entry;

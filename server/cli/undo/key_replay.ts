@@ -15,6 +15,7 @@ import type { Origin } from "../../node/mod.ts";
 export type SkipReason =
   | "changed"
   | "received"
+  | "unverified"
   | "not_unique"
   | "job"
   | "leased"
@@ -51,7 +52,7 @@ export interface LostEvent extends Pick<Origin, "increment"> {
   /** Set if only fields have lost: `value` is a document of those. */
   readonly isPartial: boolean;
   /** Set if it has not lost, but left the value as it was. Its own value is unknown. */
-  readonly isAbsorbed?: boolean;
+  readonly absorbed?: "known" | "possible";
 }
 
 /** Applies changes to values (`conflicts/rebase.ts`). Each returns undefined if the change does not fit. */
@@ -105,7 +106,7 @@ interface Mistake {
   /** When `before` was written. */
   readonly time: number;
   /** Set if the key cannot be reverted. */
-  readonly obstacle?: "changed" | "received";
+  readonly obstacle?: "changed" | "received" | "unverified";
   /** Set once increments or fields have been applied to `before`. */
   readonly isRebased?: boolean;
 }
@@ -136,7 +137,9 @@ export class KeyReplay {
   addLost(lost: LostEvent): void {
     const { mistake } = this.#state;
     if (mistake === undefined || mistake.obstacle !== undefined) return;
-    const next = lost.isAbsorbed ? overwritten(mistake) : this.#withLost(mistake, lost);
+    const next: Mistake = lost.absorbed === undefined
+      ? this.#withLost(mistake, lost)
+      : { ...mistake, obstacle: lost.absorbed === "known" ? "changed" : "unverified" };
     this.#state = { ...this.#state, mistake: next };
   }
 

@@ -94,6 +94,8 @@ export class Ledger {
   readonly tally: WriteTally;
   /** False if `countKeys` has missed commits. */
   knowsCommitSizes = true;
+  /** Set if a selected write may have absorbed one that the history lacks. */
+  hasUnverified = false;
   readonly #database = new DatabaseSync(":memory:");
   readonly #statements = new Map<string, StatementSync>();
   readonly #drops: (KeyEvent & { readonly prefix: string })[] = [];
@@ -131,13 +133,13 @@ export class Ledger {
   /** Adds a write that has lost a conflict at its `version`. If it `isPartial`, the value has only the lost fields. */
   addLost(
     key: string,
-    given: Write & Pick<LostEvent, "isPartial" | "isAbsorbed">,
+    given: Write & Pick<LostEvent, "isPartial">,
     past?: PastValue,
   ): void {
     const isOwn = given.cluster === this.selection.ownSite;
     const write = isOwn ? { ...given, cluster: undefined } : given;
     if (this.#roleOf(write) !== "other") return;
-    const { version, increment, isPartial, isAbsorbed } = write;
+    const { version, increment, isPartial } = write;
     const isCounted = this.#sql("SELECT 1 FROM versions WHERE key = ? AND time = ?")
       .get(hexOf(key), timeOf(write)) !== undefined;
     if (!isCounted) this.tally.addIfLate(write);
@@ -149,16 +151,37 @@ export class Ledger {
       owner: ownerOf(key, past),
       content: { valueBase64: past.valueBase64, contentType: past.contentType },
     };
-    const event: LostEvent = {
+    this.#insertLost(key, { version, time: timeOf(write), increment, value, isPartial });
+  }
+
+  /** Adds a write that has arrived at its `version`, and left the value as it was. */
+  addAbsorbed(key: string, write: Write): void {
+    if (this.#roleOf(write) !== "other") return;
+    const times = { version: write.version, time: timeOf(write) };
+    this.#insertLost(key, { ...times, value: undefined, isPartial: false, absorbed: "known" });
+  }
+
+  /** Notes that the history may lack writes which a version has absorbed. A restore only warns of that. */
+  markUnverified(key: string, version: number): void {
+    const text = "SELECT 1 FROM versions WHERE key = ? AND version = ? AND role = 'selected'";
+    if (this.#sql(text).get(hexOf(key), version) === undefined) return;
+    this.hasUnverified = true;
+    if (this.selection.request.isRestore) return;
+    this.#insertLost(key, {
       version,
-      time: timeOf(write),
-      increment,
-      value,
-      isPartial,
-      isAbsorbed,
-    };
-    this.#sql("INSERT INTO lost VALUES (?, ?, ?, ?)")
-      .run(hexOf(key), version, event.time, JSON.stringify(event));
+      time: version,
+      value: undefined,
+      isPartial: false,
+      absorbed: "possible",
+    });
+  }
+
+  /** Tells whether a commit follows a selected write of a key, and has made no version of the key. */
+  mayHaveAbsorbed(key: string, version: number): boolean {
+    const latest = this.#sql(`SELECT max(version) AS version FROM versions
+      WHERE key = ? AND version <= ?`).get(hexOf(key), version);
+    return latest?.version !== version && this.#sql(`SELECT 1 FROM versions
+      WHERE key = ? AND version < ? AND role = 'selected'`).get(hexOf(key), version) !== undefined;
   }
 
   /** Adds the value that a key had at the start of the period. */
@@ -350,6 +373,11 @@ export class Ledger {
   #markIfLate(key: string, write: Write): void {
     if (!this.selection.isLate(write)) return;
     this.#sql("INSERT OR IGNORE INTO late VALUES (?)").run(hexOf(key));
+  }
+
+  #insertLost(key: string, event: LostEvent): void {
+    this.#sql("INSERT INTO lost VALUES (?, ?, ?, ?)")
+      .run(hexOf(key), event.version, event.time, JSON.stringify(event));
   }
 
   #lostNewestFirst(hex: string): LostEvent[] {

@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { ArchiveError } from "../../node/mod.ts";
 import { versionstampText } from "../../formats/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { withQuery } from "../support/key_argument.ts";
@@ -37,6 +38,8 @@ export interface UndoPlan extends Disposable {
 
 /** A time that is further ahead of the cluster's clock is a mistake. */
 const aheadMicrosMax = 2_000_000;
+const unverifiedText =
+  "a retention rule does not keep the writes of linked sites that had the same result as a selected one";
 
 /** @throws {CliError} `not_covered`, `invalid_usage`. @throws {ArchiveError} */
 export async function planUndo(context: UndoContext, request: UndoRequest): Promise<UndoPlan> {
@@ -97,13 +100,29 @@ export async function planUndo(context: UndoContext, request: UndoRequest): Prom
     unfinished.move();
     return { ledger, source, version: through, [Symbol.dispose]: () => ledger[Symbol.dispose]() };
   };
-  try {
-    return await build("retained", (ledger) => readRetained(context, ledger));
-  } catch (error) {
-    return await withArchive(
-      tooShort(error),
+  const fromArchive = (reason: string): Promise<UndoPlan> =>
+    withArchive(
+      reason,
       (archive) => build("archive", (ledger) => readBoth(context, ledger, { archive, version })),
     );
+  let retained: UndoPlan;
+  try {
+    retained = await build("retained", (ledger) => readRetained(context, ledger));
+  } catch (error) {
+    return await fromArchive(tooShort(error));
+  }
+  if (!retained.ledger.hasUnverified) return retained;
+  using unused = new DisposableStack();
+  unused.use(retained);
+  try {
+    return await fromArchive(unverifiedText);
+  } catch (error) {
+    if (!(error instanceof CliError || error instanceof ArchiveError)) throw error;
+    context.warn(
+      `${unverifiedText}; ${(error.cause instanceof CliError ? error.cause : error).message}`,
+    );
+    unused.move();
+    return retained;
   }
 }
 

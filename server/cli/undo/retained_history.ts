@@ -52,18 +52,19 @@ export async function copyWrites(
   for (let count = 0, pinnedAtMs = -Infinity;;) {
     const page: PastWrites = await writesPage(context, range, { after, cursor });
     for (
-      const { keyBase64, versionstamp, token, label, origins, absorbed, written, base } of page
+      const { keyBase64, versionstamp, token, label, origins, unverified, written, base } of page
         .writes
     ) {
       const [key, version] = [atob(keyBase64), versionOf(versionstamp)];
       const op = written === undefined ? "delete" : "put";
       const write = { version, op, token, label, origins: origins?.map(originOf) } as const;
       ledger.addWrite(key, write, written && valueOf(written));
-      for (const { arrivedAt, versionstamp, ...writer } of absorbed ?? []) {
-        const times = { version: versionOf(arrivedAt), time: versionOf(versionstamp) };
-        ledger.addLost(key, { ...writer, ...times, isPartial: false, isAbsorbed: true });
-      }
+      if (unverified) ledger.markUnverified(key, version);
       if (base !== undefined && afterVersion <= since) ledger.addBase(key, valueOf(base));
+    }
+    for (const { keyBase64, arrivedAt, versionstamp, ...writer } of page.absorbed ?? []) {
+      const times = { version: versionOf(arrivedAt), time: versionOf(versionstamp) };
+      ledger.addAbsorbed(atob(keyBase64), { ...writer, ...times });
     }
     context.progress("writes read", count += page.writes.length);
     if (page.cursor === null) {

@@ -22,10 +22,8 @@ export interface WritesQuestion {
 }
 
 /** A received write that left the value of its key as it was, and lost no conflict. */
-export interface AbsorbedWrite extends WriterNames {
-  /** When it arrived. */
-  readonly version: number;
-  /** When it was made at its site. */
+export interface AbsorbedWrite extends WritePosition, WriterNames {
+  /** When it was made at its site. Its `version` is that of its arrival. */
   readonly time: number;
   readonly op: "put" | "delete";
 }
@@ -35,8 +33,8 @@ export interface PastWrite extends WritePosition, Attribution {
   readonly value?: StoredValue & RoleFlags;
   /** The value that the key had at `after`. Only its first write on a page has it. */
   readonly base?: StoredValue & RoleFlags & { readonly originTime?: number };
-  /** Those since the previous version of the key, and those after its latest. */
-  readonly absorbed?: readonly AbsorbedWrite[];
+  /** Set if it may have absorbed a write whose record is vacuumed: a retention rule keeps only values. */
+  readonly isUnverified?: true;
   /** Set between shards if the values have been left out. */
   readonly isDeferred?: true;
 }
@@ -44,6 +42,8 @@ export interface PastWrite extends WritePosition, Attribution {
 /** A page of writes. It may be empty although more follow. */
 export interface WritesPage {
   readonly writes: readonly PastWrite[];
+  /** Those between the same positions as `writes`. Release 0.6.0 omits them. */
+  readonly absorbed?: readonly AbsorbedWrite[];
   /** All dropped partitions that overlap the range, on every page. */
   readonly drops: readonly { readonly prefix: string; readonly version: number }[];
   readonly next?: WritePosition;

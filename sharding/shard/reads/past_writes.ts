@@ -9,13 +9,17 @@
 import { Slices } from "../../../storage/env/mod.ts";
 import {
   dropsOf,
+  endOfPrefix,
   EntryKind,
   horizonOver,
+  linkSpaces,
   ReadTask,
+  StorageError,
   userSpace,
   versionMax,
 } from "../../../storage/mod.ts";
 import type {
+  AbsorbedWrite,
   CommitsPage,
   CommitsQuestion,
   PastWrite,
@@ -34,7 +38,7 @@ import { commonRange, prefixRange, treeKeyOf, treeRange, userKeyOf } from "../mo
 import { attributionOf, originTimeOf } from "../model/origin.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { decodeTombstone, decodeValue, valueWriter } from "../model/value.ts";
-import { absorbedAround } from "./absorbed_writes.ts";
+import { absorbedAt, mayHaveAbsorbedUnseen } from "./absorbed_writes.ts";
 import { waitForDisk } from "./cold_reads.ts";
 import { completedWithin, type DeferringRequest, defers } from "./deferred_values.ts";
 import type { ReadContext } from "./dispatcher.ts";
@@ -68,14 +72,33 @@ export const writesRead: RangeRead<WritesRequest, WritesPage> = rangeRead({
     };
     for (const tree of trees) {
       pages.push(await readTree(tree, part, { task, links }));
+      // A retention rule keeps old values, but not their records.
+      const recorded = { ...part, after: Math.max(after, replica.horizons.userVersion) };
+      if (links !== undefined) pages.push(await readAbsorbed(tree, recorded, { task, links }));
       await task.pause();
     }
     const merged = mergeWrites(pages, request);
-    if (trees.length <= 1) return merged;
-    return await completeWrites(merged, request, (key, one) => {
-      const tree = replica.store.treeOf?.(treeKeyOf(key)) ?? replica.store;
-      return readTree(tree, { ...one, range: { start: key, end: `${key}\0` } }, { task, links });
-    });
+    const treeOf = (key: string): ReadStore =>
+      replica.store.treeOf?.(treeKeyOf(key)) ?? replica.store;
+    const page = trees.length <= 1
+      ? merged
+      : await completeWrites(merged, request, (key, one) =>
+        readTree(treeOf(key), { ...one, range: { start: key, end: `${key}\0` } }, { task, links }));
+    // The watermark may have risen during the read.
+    if (links === undefined || after >= replica.horizons.userVersion) return page;
+    const writes: PastWrite[] = [];
+    for (const write of page.writes) {
+      if (writes.length % entriesPerPause === 0) await task.pause();
+      const isUnverified = await task.lookup(() =>
+        mayHaveAbsorbedUnseen(write, {
+          store: treeOf(write.key),
+          links,
+          version: replica.horizons.userVersion,
+        })
+      );
+      writes.push(isUnverified ? { ...write, isUnverified } : write);
+    }
+    return { ...page, writes };
   },
   complete: completeWrites,
   split: splitWrites,
@@ -182,11 +205,52 @@ async function readTree(
       sizeBytes = Infinity;
       continue;
     }
-    const absorbed = links && await absorbedAround(key, version, { tree, links, task, after, at });
     const values = { ...value && { value }, ...base && { base } };
-    const write = { key, version, ...writer, ...values, ...absorbed?.length && { absorbed } };
+    const write = { key, version, ...writer, ...values };
     writes.push(write);
     sizeBytes += sizeOf(write);
+  }
+  return page;
+}
+
+/** Lists the absorbed writes, from the versions of the records. Their keys may have no version in the period. */
+async function readAbsorbed(
+  tree: ReadStore,
+  { range, from, after, at, limit, sizeBytesMax }: WritesRequest,
+  { task, links }: { readonly task: ReadTask; readonly links: Links },
+): Promise<WritesPage> {
+  const { record } = linkSpaces;
+  const absorbed: AbsorbedWrite[] = [];
+  const page = { writes: [], absorbed, drops: [], version: at };
+  const { start: firstKey = "" } = range;
+  const first = from !== undefined && from.key >= firstKey
+    ? { start: record + from.key, startVersion: from.version }
+    : { start: record + firstKey, startVersion: versionMax };
+  const end = range.end === undefined ? endOfPrefix(record) : record + range.end;
+  if (first.start >= end) return page;
+  let [examinedCount, listedCount, sizeBytes] = [0, 0, 0];
+  for (const entry of tree.rawEntries?.({ ...first, end, after, through: at, task }) ?? []) {
+    if (entry === undefined || ++examinedCount % entriesPerPause === 0) await task.pause();
+    if (entry === undefined) continue;
+    const { version, kind } = entry;
+    const key = entry.key.slice(record.length);
+    const isFull = listedCount >= limit || examinedCount > limit * examinedPerWriteMax ||
+      sizeBytes > sizeBytesMax;
+    if (isFull) return { ...page, next: { key, version } };
+    if (version <= after || version > at || kind === EntryKind.tombstone) continue;
+    listedCount++;
+    try {
+      const found = await task.lookup(() =>
+        tree.entry(treeKeyOf(key), version)?.version === version
+          ? []
+          : absorbedAt(key, { store: tree, links, version })
+      );
+      absorbed.push(...found);
+      sizeBytes += found.length * sizeOf({ key });
+    } catch (error) {
+      // Vacuum has advanced since, so the writes before this one are listed as `isUnverified`.
+      if (!(error instanceof StorageError && error.code === "version_vacuumed")) throw error;
+    }
   }
   return page;
 }
@@ -197,7 +261,7 @@ async function completeWrites(
   request: WritesRequest,
   readKey: KeyRead<WritesRequest, WritesPage>,
 ): Promise<WritesPage> {
-  const writes = await completedWithin(page.writes, {
+  const writes = await completedWithin<PastWrite>(page.writes, {
     sizeBytesMax: request.sizeBytesMax,
     sizeOf,
     async read(deferred) {
@@ -213,10 +277,12 @@ async function completeWrites(
     },
   });
   const next = page.writes.at(writes.length);
-  return { ...page, writes, ...next && { next: { key: next.key, version: next.version } } };
+  if (next === undefined) return { ...page, writes };
+  const absorbed = page.absorbed?.filter((write) => comparePositions(write, next) < 0) ?? [];
+  return { ...page, writes, absorbed, next: { key: next.key, version: next.version } };
 }
 
-function sizeOf({ key, value, base }: PastWrite): number {
+function sizeOf({ key, value, base }: Pick<PastWrite, "key" | "value" | "base">): number {
   return writeOverheadBytes + key.length + (value?.bytes.length ?? 0) + (base?.bytes.length ?? 0);
 }
 
@@ -249,8 +315,12 @@ function mergeWrites(pages: readonly WritesPage[], { at, limit }: WritesRequest)
   const drops = new Map(
     pages.flatMap((page) => page.drops).map((drop) => [`${drop.version} ${drop.prefix}`, drop]),
   );
+  const absorbed = pages.flatMap((page) => page.absorbed ?? [])
+    .filter((write) => next === undefined || comparePositions(write, next) < 0)
+    .sort(comparePositions);
   return {
     writes: writes.slice(0, limit),
+    ...absorbed.length > 0 && { absorbed },
     drops: [...drops.values()],
     ...next && { next: { key: next.key, version: next.version } },
     version: at,

@@ -69,6 +69,7 @@ const originSchema = objectSchema("PastOrigin", {
 });
 
 const absorbedSchema = objectSchema("AbsorbedWrite", {
+  keyBase64: "string",
   arrivedAt: described(versionstamp, "When it arrived, and left the value as it was"),
   op: { type: "string", enum: ["put", "delete"] },
   "cluster?": "string",
@@ -84,10 +85,11 @@ export const pastWritesSchema = objectSchema("PastWrites", {
     token: described("string", "ID of the access token; empty without one"),
     "label?": "string",
     "origins?": listSchema(originSchema),
-    "absorbed?": listSchema(absorbedSchema),
+    "unverified?": described("boolean", "Writes that it has absorbed may have been vacuumed"),
     "written?": valueSchema,
     "base?": valueSchema,
   })),
+  "absorbed?": listSchema(absorbedSchema),
   drops: listSchema(objectSchema("PastDrop", { prefixBase64: "string", versionstamp })),
   "site?": described("string", "Name of this cluster, if it has had a link"),
   cursor: described("string|null", "Cursor of the next page; null on the last page"),
@@ -153,7 +155,7 @@ export const undoRoutes = tagged("Backup", [
       const now = Math.max(at, database.versionNow);
       const { after = now, limit = writeCountMax } = query;
       const request = { range, after, from: query.cursor?.from, limit };
-      const { writes, drops, next } = await resources.memory.read({
+      const { writes, absorbed, drops, next } = await resources.memory.read({
         sizeBytesMax: Math.min(pageSizeBytesMax, resources.pageSizeBytesMax),
         read: (sizeBytesMax: number) =>
           readsOf(exchange).read("writes", { ...request, sizeBytesMax }, { deadlineMs, at }),
@@ -163,6 +165,15 @@ export const undoRoutes = tagged("Backup", [
       exchange.usage.scanned(writes.length);
       const catalog = await database.catalog({ deadlineMs });
       const rest = {
+        absorbed: absorbed?.map(({ key, version, op, cluster, token, label, time }) => ({
+          keyBase64: btoa(key),
+          arrivedAt: versionstampText(version),
+          op,
+          cluster,
+          token,
+          label,
+          versionstamp: versionstampText(time),
+        })),
         drops: drops.map(({ prefix, version }) => ({
           prefixBase64: btoa(prefix),
           versionstamp: versionstampText(version),
@@ -174,7 +185,7 @@ export const undoRoutes = tagged("Backup", [
         versionstamp: versionstampText(at),
       };
       const texts = writes.values().map((
-        { key, version, token, label, origins, absorbed, value, base },
+        { key, version, token, label, origins, isUnverified, value, base },
       ) =>
         JSON.stringify({
           keyBase64: btoa(key),
@@ -182,14 +193,7 @@ export const undoRoutes = tagged("Backup", [
           token,
           label,
           origins: origins?.map(originObject),
-          absorbed: absorbed?.map(({ version, op, cluster, token, label, time }) => ({
-            arrivedAt: versionstampText(version),
-            op,
-            cluster,
-            token,
-            label,
-            versionstamp: versionstampText(time),
-          })),
+          unverified: isUnverified,
           written: value && valueObject({ ...value, key }),
           base: base && valueObject({ ...base, key }),
         })
