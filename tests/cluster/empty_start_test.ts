@@ -113,11 +113,6 @@ Deno.test(
           3,
         )
       );
-      // That list shows the voters of the data group. The meta group may get its own later.
-      await untilPasses(async () => {
-        const { stdout } = await cli(["status", "--url", `127.0.0.1:${ports[0]}`]);
-        match(stdout, /^(?!.*would stop).*node2/s);
-      });
       await untilPasses(async () => equal((await call(ports[0], "/v1/kv/k", "kept"))[0], 200));
       await stop(first, "SIGKILL");
       Deno.removeSync(`${folder}/0`, { recursive: true });

@@ -196,10 +196,16 @@ function stateOf(
     return parts.metaGroup.membership.learners.includes(nodeId) ? "voter" : "joining";
   }
   const isPlaced = parts.machine.state.shards?.replicaCount !== undefined;
-  const { membership } = isPlaced ? parts.metaGroup : parts.dataGroups.at(0) ?? parts.metaGroup;
-  const counts = isReadyReserve && membership.learners.includes(nodeId);
-  if (counts || membership.voters.includes(nodeId)) return role === "witness" ? "witness" : "voter";
-  return membership.learners.includes(nodeId) && role === "learner" ? "learner" : "joining";
+  // Each group adds and promotes a member separately. One that has just been opened may not know its members yet.
+  const memberships = [parts.metaGroup, ...isPlaced ? [] : parts.dataGroups]
+    .map(({ membership }) => membership).filter(({ voters }) => voters.length > 0);
+  if (memberships.length === 0) return "joining";
+  const isLearner = memberships.every(({ learners }) => learners.includes(nodeId));
+  const counts = memberships.every(({ voters, learners }) =>
+    voters.includes(nodeId) || isReadyReserve && learners.includes(nodeId)
+  );
+  if (counts) return role === "witness" ? "witness" : "voter";
+  return isLearner && role === "learner" ? "learner" : "joining";
 }
 
 /** Dependencies of `LagMeter`. */

@@ -21,7 +21,7 @@ Deno.test("clusterView() says who is in the cluster and how far behind", async (
     member(7),
   ];
   const cluster = await FakeCluster.open(members);
-  cluster.data.membership = {
+  cluster.meta.membership = cluster.data.membership = {
     ...cluster.data.membership,
     voters: [1, 2, 4],
     learners: [3, 7],
@@ -52,6 +52,19 @@ Deno.test("clusterView() says who is in the cluster and how far behind", async (
     [view.metaLeader, view.dataLeader, view.clusterId, view.nodeName, view.role],
     ["n1", "n1", "c", "n1", "data"],
   );
+});
+
+Deno.test("clusterView() calls a member a voter only once it votes in every group", async () => {
+  const cluster = await FakeCluster.open(undefined, { shardCount: 2 });
+  const stateOfThird = async () =>
+    (await clusterView(cluster.parts, cluster.soon)).members[2].state;
+  for (const group of [cluster.meta, ...cluster.shards]) {
+    const { membership } = group;
+    group.membership = { ...membership, voters: [1, 2], learners: [3] };
+    equal(await stateOfThird(), "joining");
+    group.membership = membership;
+    equal(await stateOfThird(), "voter");
+  }
 });
 
 Deno.test("clusterView() asks the leader how far the others are, and does without", async () => {
