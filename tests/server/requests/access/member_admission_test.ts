@@ -105,6 +105,8 @@ Deno.test("members enable protection one by one, and turn it off only on purpose
   await until(async () =>
     /^--encryption[^,]*n2: not set\)$/.test((await members.problems("n1", token)).join())
   );
+  // A restart is checked against the reports that the node itself has stored.
+  await until(() => !members.storedState("n2").includes('"audit":"writes"'));
   await members.start("n2", { encryptionKeyFile });
   await until(async () => (await members.problems("n1", token)).length === 0);
   equal(await members.write("n2", token), 200);
