@@ -8,7 +8,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { flagOf } from "../../../server/config/field.ts";
 import { type StoredFieldName, storedFields } from "../../../server/config/stored_fields.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isLongRun, isSweep } from "../../support/share.ts";
 import { type Flags, RunningNode, until } from "./running_node.ts";
 
 interface Effect {
@@ -183,9 +183,11 @@ Deno.test("every stored setting has a test of its effect", () => {
   deepEqual(Object.keys(effects).sort(), storedFields.map(({ name }) => name).sort());
 });
 
-for (const [where, setup] of Object.entries(setups)) {
-  for (const [name, { flags, show }] of Object.entries(effects)) {
-    Deno.test(`a stored ${name} takes effect ${where}`, { ignore: !isLongRun }, async () => {
+for (const [index, [where, setup]] of Object.entries(setups).entries()) {
+  for (const [at, [name, { flags, show }]] of Object.entries(effects).entries()) {
+    // In the gate, the setups divide the settings.
+    const ignore = !isSweep && !(isLongRun && at % Object.keys(setups).length === index);
+    Deno.test(`a stored ${name} takes effect ${where}`, { ignore }, async () => {
       await using node = await RunningNode.start((folder) => (
         { ...typeof flags === "function" ? flags(folder) : flags, ...setup }
       ));

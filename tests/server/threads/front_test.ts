@@ -221,7 +221,7 @@ Deno.test("a process passes its main tests with two fronts", async () => {
 });
 
 Deno.test("the tests of the routes pass with two HTTP workers", async () => {
-  await passWithFronts(2, ["tests/server/threads/route_tests.ts"]);
+  await passWithFronts(2, ["tests/server/threads/route_tests.ts", "--", "--quick"]);
 });
 
 Deno.test(

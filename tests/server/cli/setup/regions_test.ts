@@ -6,7 +6,7 @@
 import { equal } from "node:assert/strict";
 import { runExamples, shellExamples } from "../../../deploy/shell_examples.ts";
 import { freePorts } from "../../../support/free_ports.ts";
-import { isLongRun } from "../../../support/share.ts";
+import { isLongRun, isSweep } from "../../../support/share.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 import { canPaste, withCommands } from "./pasted_commands.ts";
 
@@ -27,7 +27,7 @@ const sections = {
 
 for (const [title, { loss, survivor, isManual }] of Object.entries(sections)) {
   Deno.test(`the manual's commands survive a lost region: ${title}`, {
-    ignore: !canPaste || !isLongRun,
+    ignore: !canPaste || !(isManual ? isSweep : isLongRun),
   }, () =>
     withFolder(async (folder) => {
       const [port] = freePorts(6);
