@@ -13,6 +13,11 @@ import {
   recordOrder,
 } from "./record_order.ts";
 import { type Mistake as LinkMistake, mistakes as linkMistakes, succession } from "./succession.ts";
+import {
+  type Mistake as WaitingMistake,
+  mistakes as waitingMistakes,
+  waitingRecords,
+} from "./waiting_records.ts";
 import { isSweep } from "../../support/share.ts";
 
 function assertFinds<State>(model: Model<State>, expected: string | undefined): void {
@@ -52,6 +57,14 @@ Deno.test("the model of late records holds", () => assertFinds(lateRecord(), und
 for (const [mistake, expected] of Object.entries(lateMistakes)) {
   Deno.test(`the model of late records detects ${mistake}`, () => {
     assertFinds(lateRecord(mistake as LateMistake), expected);
+  });
+}
+
+Deno.test("the model of waiting records holds", () => assertFinds(waitingRecords(), undefined));
+
+for (const [mistake, expected] of Object.entries(waitingMistakes)) {
+  Deno.test(`the model of waiting records detects ${mistake}`, () => {
+    assertFinds(waitingRecords(mistake as WaitingMistake), expected);
   });
 }
 
