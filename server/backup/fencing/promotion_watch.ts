@@ -41,6 +41,8 @@ import { WatchHistory } from "./watch_history.ts";
 export interface WatchingNode extends FencingContext {
   /** Tells whether the process has just resumed after a suspension. */
   wasSuspended(): boolean;
+  /** False while the writes of this process still wait for its first check. */
+  hasServed(): boolean;
   /** Called when a promotion is ready for a decision, or a record has been passed over. */
   onFinding(): void;
 }
@@ -53,6 +55,9 @@ export interface UndecidedPromotion {
   /** When the record was found, on the monotonic clock. */
   readonly atMs: number;
 }
+
+/** What a cluster did at a takeover. It was `watching` if this process has had no outage since, and is fenced if `absent`. */
+type Evidence = "watching" | "running" | "absent";
 
 /** An archive that is silent for this long during a check has an outage, and writes wait no longer for it. */
 export const checkMsMax = 3_000;
@@ -79,6 +84,8 @@ export class PromotionWatch {
   readonly #startedAt: number;
   #running: Promise<void> | undefined;
   #finding: UndecidedPromotion | undefined;
+  /** A record that will fence the cluster once those before it have their decisions. */
+  #laterFence: FoundPromotion | undefined;
   /** True while it is open whether a record has preceded the restore of this cluster. */
   #isOrdering = false;
   /** By timeline, the number of the last record that a check has passed over. */
@@ -106,15 +113,7 @@ export class PromotionWatch {
   /** The promotion that has been found, until the cluster has decided on it. */
   get finding(): UndecidedPromotion | undefined {
     if (this.#finding === undefined) return undefined;
-    const { timeline, number, isAdopted } = this.#finding.promotion;
-    // A node that lags may have found the record of a timeline that the cluster has left since.
-    const archive = this.#archive;
-    const isOwn = isAdopted
-      ? this.#unlisted !== undefined
-      : archive !== undefined && watchedTimelines(archive).includes(timeline);
-    if (!this.#ownsTimeline || !isOwn || number <= this.#decidedCount(timeline)) {
-      this.#finding = undefined;
-    }
+    if (!this.#isUndecided(this.#finding.promotion)) this.#finding = undefined;
     return this.#finding;
   }
 
@@ -130,7 +129,9 @@ export class PromotionWatch {
   /** True while a record has no decision, and this node would fence the cluster. */
   get isFencePending(): boolean {
     const { finding } = this;
-    return this.#isOrdering || (finding !== undefined && finding.keptArchiving !== true);
+    if (this.#laterFence && !this.#isUndecided(this.#laterFence)) this.#laterFence = undefined;
+    return this.#isOrdering || this.#laterFence !== undefined ||
+      (finding !== undefined && finding.keptArchiving !== true);
   }
 
   /** The time since the last check; Infinity if it failed, or was followed by an outage. */
@@ -190,6 +191,15 @@ export class PromotionWatch {
 
   get #ownsTimeline(): boolean {
     return this.#node.record.role.ownsTimeline;
+  }
+
+  #isUndecided({ timeline, number, isAdopted }: FoundPromotion): boolean {
+    // A node that lags may have found the record of a timeline that the cluster has left since.
+    const archive = this.#archive;
+    const isOwn = isAdopted
+      ? this.#unlisted !== undefined
+      : archive !== undefined && watchedTimelines(archive).includes(timeline);
+    return this.#ownsTimeline && isOwn && number > this.#decidedCount(timeline);
   }
 
   #decidedCount(timeline: string): number {
@@ -272,17 +282,9 @@ export class PromotionWatch {
       this.#history = new WatchHistory(clock.monotonicMs(), clock.wallMicros() / 1_000);
     }
     this.#watched = timelines;
-    for (const timeline of timelines) {
-      for (let number = this.#decidedCount(timeline) + 1;; number++) {
-        const record = await getPromotion(store, { timeline, number });
-        if (record === undefined) break;
-        const isOpen = this.#concerns(record)
-          ? !(record.isIndirect && await this.#isCounted(store, record))
-          : await this.#isLaterRecovery(store, record);
-        if (isOpen) return await this.#investigate({ ...record, target, number });
-        this.#pass(timeline, number);
-      }
-    }
+    const takeovers = this.#openTakeovers(store, timelines);
+    const first = await takeovers.next();
+    if (!first.done) return await this.#investigate(first.value, takeovers);
     const adopted = unlisted && await this.#readLineage(store, unlisted);
     if (unlisted !== undefined && adopted !== undefined) {
       const restoredAt = this.#node.machine.state.events.find(({ kind }) => kind === "restored")
@@ -300,6 +302,28 @@ export class PromotionWatch {
     const isCurrent = elapsedMs() < checkMsMax || this.#isSlow;
     if (this.#node.wasSuspended()) this.noteOutage();
     if (isCurrent) this.#history.noteCheck(clock.monotonicMs(), clock.wallMicros() / 1_000);
+  }
+
+  /** Yields one record of each takeover that needs a decision. It passes over the records before the first. */
+  async *#openTakeovers(
+    store: ObjectStore,
+    timelines: readonly string[],
+  ): AsyncGenerator<FoundPromotion, void> {
+    const found = new Set<string>();
+    for (const timeline of timelines) {
+      for (let number = this.#decidedCount(timeline) + 1;; number++) {
+        const record = await getPromotion(store, { timeline, number });
+        if (record === undefined) break;
+        const isOpen = this.#concerns(record)
+          ? !(record.isIndirect && await this.#isCounted(store, record))
+          : await this.#isLaterRecovery(store, record);
+        const takeover = `${record.successorId} ${record.promotedAt}`;
+        if (isOpen && !found.has(takeover)) {
+          found.add(takeover);
+          yield { ...record, target: this.target, number };
+        } else if (found.size === 0) this.#pass(timeline, number);
+      }
+    }
   }
 
   /** Passes over the records that the restore has missed in an outdated copy, and investigates the next. */
@@ -443,16 +467,49 @@ export class PromotionWatch {
         (survivorId === identity.nodeId || channel.isConnected(survivorId)));
   }
 
-  /** Sets {@linkcode finding} at once, which holds back writes, and completes it with the evidence. */
-  async #investigate({ ends, ...promotion }: FoundPromotion): Promise<void> {
-    const { clock, signal, replica, onFinding } = this.#node;
-    const { timeline, promotedAt, recordedAt = promotedAt, isIndirect } = promotion;
+  /**
+   * Sets {@linkcode finding} at once, which holds back writes, and completes it with the evidence.
+   *
+   * @param later The takeovers that follow. After an outage, writes must not resume if one of them fences the cluster.
+   */
+  async #investigate(
+    record: FoundPromotion,
+    later: AsyncIterable<FoundPromotion> | readonly FoundPromotion[] = [],
+  ): Promise<void> {
+    const { clock, onFinding } = this.#node;
     if (this.finding !== undefined) return;
+    const { ends: _, ...promotion } = record;
     const finding = { promotion, keptArchiving: undefined, atMs: clock.monotonicMs() };
     this.#finding = finding;
     if (this.#node.wasSuspended()) this.noteOutage();
+    // Sampled once, because the first check may time out while the archive is searched.
+    const hasServed = !this.#history.isEmpty || this.#node.hasServed();
+    let evidence: Evidence = "absent";
+    try {
+      const { timeline, number } = this.#laterFence ?? {};
+      if (timeline === record.timeline && number === record.number) return;
+      evidence = await this.#evidenceOf(record, { hasServed });
+      if (evidence !== "running" || this.#laterFence !== undefined) return;
+      for await (const next of later) {
+        if (await this.#evidenceOf(next, { hasServed }) !== "absent") continue;
+        this.#laterFence = next;
+        break;
+      }
+    } finally {
+      this.#finding = { ...finding, keptArchiving: evidence !== "absent" };
+      onFinding();
+    }
+  }
+
+  /** Determines what the cluster was doing at a takeover. */
+  async #evidenceOf(
+    { ends, ...promotion }: FoundPromotion,
+    { hasServed }: { readonly hasServed: boolean },
+  ): Promise<Evidence> {
+    const { clock, signal, replica } = this.#node;
+    const { timeline, promotedAt, recordedAt = promotedAt, isIndirect } = promotion;
     const isFirstCheck = this.#history.isEmpty;
-    const now = { nowMs: finding.atMs, versionNow: replica.versionNow };
+    const now = { nowMs: clock.monotonicMs(), versionNow: replica.versionNow };
     // A takeover reaches a related cluster with its record.
     const dated = isIndirect && ends ? { ...promotion, promotedAt: recordedAt } : promotion;
     const time = this.#history.timeOf(dated, now);
@@ -463,25 +520,23 @@ export class PromotionWatch {
       (isFirstCheck ? promotedAt : Math.round(now.versionNow - (now.nowMs - time.from) * 1_000));
     // Counting back across a suspension dates the promotion too early, by up to this much.
     const errorMs = this.#history.uncountedMs(time.from, now.nowMs, clock.wallMicros() / 1_000);
-    // A copy cannot tell a lost original from one that is cut off, so it never stops one that was running.
-    const isTrial = this.#isByCopy(promotion) &&
+    if (this.#history.covers({ from: time.from, to: time.to + errorMs })) return "watching";
+    // A copy cannot tell a lost original from one that is cut off, so it never stops one that was serving. Its clock
+    // may be ahead, so the start time alone does not show that.
+    const isTrial = hasServed && this.#isByCopy(promotion) &&
       this.#startedAt <= (ends?.[timeline] ?? promotedAt);
-    let keptArchiving = isTrial || this.#history.covers({ from: time.from, to: time.to + errorMs });
-    try {
-      const isUnreadable = promotedAt === 0;
-      const wasWatching = !isFirstCheck && above + errorMs * 1_000 >= this.#startedAt;
-      // The segments of an adopted record's timeline are another cluster's.
-      if (keptArchiving || isUnreadable || wasWatching || promotion.isAdopted) return;
-      // An earlier process may have gone on archiving. Uploads of the current process prove nothing.
-      const listing = listSegments(abortableStore(this.#store, signal), `${timeline}/`, { above });
-      const { segments = [] } = await withTimeLimit(listing, { clock, limitMs: checkMsMax }) ?? {};
-      keptArchiving = segments.some(({ to }) =>
-        to > above && (isFirstCheck || to <= this.#startedAt)
-      );
-    } finally {
-      this.#finding = { ...finding, keptArchiving };
-      onFinding();
-    }
+    if (isTrial) return "running";
+    const isUnreadable = promotedAt === 0;
+    const wasWatching = !isFirstCheck && above + errorMs * 1_000 >= this.#startedAt;
+    // The segments of an adopted record's timeline are another cluster's.
+    if (isUnreadable || wasWatching || promotion.isAdopted) return "absent";
+    // An earlier process may have gone on archiving. Uploads of the current process prove nothing.
+    const listing = listSegments(abortableStore(this.#store, signal), `${timeline}/`, { above });
+    const { segments = [] } = await withTimeLimit(listing, { clock, limitMs: checkMsMax }) ?? {};
+    const hasGoneOn = segments.some(({ to }) =>
+      to > above && (isFirstCheck || to <= this.#startedAt)
+    );
+    return hasGoneOn ? "running" : "absent";
   }
 }
 

@@ -202,3 +202,46 @@ for (const isUncounted of [false, true]) {
     },
   );
 }
+
+for (const clockAheadMs of [0, 600_000]) {
+  // Guarantee: BAK-11
+  scenario(
+    `the successor of a copy ${clockAheadMs} ms ahead fences a primary that is down`,
+    {},
+    async ({ sites, east }) => {
+      const original = await settledTimeline(sites, east);
+      stop(east);
+      const copy = await restore(sites, original, { clockAheadMs });
+      await settledTimeline(sites, copy);
+      await settledTimeline(sites, await recover(sites, copy, { clockAheadMs }));
+      await assertFencedOnReturn(sites, east);
+    },
+  );
+}
+
+// Guarantee: BAK-11
+scenario(
+  "a primary writes nothing between a record that spares it and one that fences it",
+  {},
+  async ({ sites, east, west }) => {
+    const followed = await settledTimeline(sites, east);
+    const spare = await openStandby(sites, east);
+    spare.archiveFault = "failing";
+    east.beforeArchiveCall = (method, name) =>
+      method !== "put" && name.includes("promoted/")
+        ? Promise.reject(new ArchiveError("store_refused", "Denied"))
+        : Promise.resolve();
+    west.beforeArchiveCall = onlyRecords;
+    await promote(west, { force: true });
+    await sites.clock.sleep(2_000);
+    equal(await write(east), "committed");
+    await sites.clock.sleep(5_000);
+    stop(east);
+    stop(west);
+    [spare.archiveFault, east.beforeArchiveCall] = [undefined, undefined];
+    await sites.clock.sleep(5_000);
+    await promote(spare, { force: true });
+    equal((await takeoversOf(sites.store, followed)).length, 2);
+    await assertFencedOnReturn(sites, east);
+  },
+);
