@@ -118,10 +118,13 @@ export function attributionOf(writer: string, version: number): Attribution {
     const details = detailsOf(text);
     // An older release has copied the writer of one part into a sum.
     const isCopied = details?.effect === "add" && details.increment === undefined;
+    // Both times move together, or several writes would pass for one.
+    const aheadMicros = Math.max(0, (details?.time ?? 0) - version);
     const times = details && !isCopied && {
       ...details,
-      time: Math.min(details.time, version),
-      ...details.earliest !== undefined && { earliest: Math.min(details.earliest, version) },
+      time: details.time - aheadMicros,
+      ...details.earliest !== undefined &&
+        { earliest: Math.max(0, details.earliest - aheadMicros) },
     };
     origins.push({ ...writerNames(text), ...times });
   }

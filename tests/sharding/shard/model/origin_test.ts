@@ -39,6 +39,12 @@ Deno.test("the time of an origin is at most its arrival, and unknown in older or
   }
 });
 
+Deno.test("an origin from a clock that is ahead still stands for several writes", () => {
+  const writer = withDetails("w1/app", { effect: "replace", time: 500, earliest: 480 }, "west");
+  const { time, earliest } = attributionOf(writer, 99).origins?.[0] ?? {};
+  deepEqual([earliest, time], [79, 99]);
+});
+
 Deno.test("the names of an origin may contain the separators of its details", () => {
   const details = { effect: "add", time: 50, increment: "-1.5e+21" } as const;
   const cases = [
