@@ -132,14 +132,14 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   let toldAbandoned: DatabaseTime["abandoned"];
   let wasRestoreUnknown: boolean | undefined;
   let toldScope: Database["retryScope"];
-  let wasInFirstCopy = false;
+  let toldSiteVersion: number | undefined;
   const time = (): DatabaseTime => {
     const { versionNow, isStill, abandoned, isRestoreUnknown, site, hasLegacyBatches } = database;
     awaitsPromotion = database.mayFollow === true;
     toldAbandoned = abandoned;
     wasRestoreUnknown = isRestoreUnknown;
     toldScope = database.retryScope;
-    wasInFirstCopy = site?.firstCopyFrom !== undefined;
+    toldSiteVersion = site?.version;
     return {
       versionNow,
       isStill,
@@ -153,13 +153,16 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   const hasNews = () =>
     database.abandoned?.before !== toldAbandoned?.before ||
     database.isRestoreUnknown !== wasRestoreUnknown ||
-    (database.site?.firstCopyFrom !== undefined) !== wasInFirstCopy;
+    database.site?.version !== toldSiteVersion;
   // A front must know the discarded versions before it sees a later one, or it would advance sessions past them.
   port.beforeSend = () => {
     // Likewise, it must know of a change of role before it sees the data.
     const { role } = database;
     if (role !== toldRole) port.note("database_role", toldRole = role);
-    if (database.retryScope !== toldScope || (awaitsPromotion && hasNews())) {
+    // And of the link settings, by which it judges sessions.
+    const isChanged = database.retryScope !== toldScope ||
+      database.site?.version !== toldSiteVersion;
+    if (isChanged || (awaitsPromotion && hasNews())) {
       port.note("database_state", time());
     }
   };

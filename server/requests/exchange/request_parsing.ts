@@ -30,13 +30,22 @@ export function parseSession(
   { abandoned, site }: Pick<Database, "abandoned" | "site">,
 ): number {
   const version = readHeader("Ankylo-Session", sessionHeader, text);
-  const reason = site && whyForeign(text, version, site);
-  if (reason !== undefined) {
-    const message = `${reason}, or start a new session with 20 zeros`;
-    throw new RequestError("version_abandoned", message, { header: "Ankylo-Session" });
-  }
+  const error = site && foreignSessionError(text, version, site);
+  if (error !== undefined) throw error;
   if (isAbandoned(abandoned, version)) throw sessionAbandoned();
   return version;
+}
+
+/** Returns the error for a session that a linked site cannot have returned. */
+export function foreignSessionError(
+  text: string,
+  version: number,
+  site: NonNullable<Database["site"]>,
+): RequestError | undefined {
+  const reason = whyForeign(text, version, site);
+  if (reason === undefined) return undefined;
+  const message = `${reason}, or start a new session with 20 zeros`;
+  return new RequestError("version_abandoned", message, { header: "Ankylo-Session" });
 }
 
 /** Returns the error for a session whose version a restore has discarded. */

@@ -7,7 +7,7 @@
  *  4. Forward the request to another node, or call the route's handler once this node may serve.
  *  5. Convert an error into a response (`error_response.ts`).
  *  6. Add the advice that needs further reads (`advice.ts`).
- *  7. Check that the cluster's role and first copy permit the response (`role_guard.ts`, `first_copy_guard.ts`).
+ *  7. Check that the cluster's role, its first copy and the session permit the response (`*_guard.ts`).
  *  8. Release the request's resources, and record it (`request_recorder.ts`).
  *
  * Every promise on this path costs measurable throughput. So a stage returns a promise only if it has to wait, and
@@ -59,7 +59,8 @@ import {
   whenFirstCopyEnds,
 } from "./first_copy_guard.ts";
 import { RequestRecorder } from "./request_recorder.ts";
-import { admitOnSecondary, roleRefusalOf, stateRole } from "./role_guard.ts";
+import { admitOnSecondary, roleRefusalOf, showsData, stateRole } from "./role_guard.ts";
+import { foreignSessionOf } from "./session_guard.ts";
 
 type Reply = Response | Promise<Response>;
 
@@ -262,6 +263,15 @@ export abstract class RequestPipeline<Context extends WorkerContext>
       response.body?.cancel().catch(() => {});
       exchange.response.resetSession(exchange.givenSession);
       response = errorResponse(route, exchange, firstCopyError());
+    }
+    const foreign = foreignSessionOf(exchange);
+    if (foreign !== undefined) {
+      if (showsData(exchange, response)) {
+        response.body?.cancel().catch(() => {});
+        response = errorResponse(route, exchange, foreign.error);
+      }
+      // A write has taken effect. It keeps the session, so that the next request is refused.
+      response.headers.set("ankylo-session", foreign.text);
     }
     const hasStayedPrimary = exchange.role.name === "primary" &&
       this.context.database.role.name === "primary";

@@ -208,3 +208,30 @@ Deno.test("a node without replicas checks and tags sessions before a leader repo
   }
   deepEqual([...results].sort(), ["foreign 410", `own 200 ${own.session.slice(16)}`]);
 });
+
+// Guarantee: CON-5
+Deno.test("a node that learns of its links during a request refuses a foreign session", async () => {
+  await using all = await LinkedClusters.open({ a: {}, b: {} });
+  await all.link("a", "b");
+  await all.settled();
+  await all.clock.sleep(5_000);
+  all.cut("a", "b");
+  const { session } = await write(all, "a");
+  const send = (init: RequestInit): Promise<Response> => {
+    let hasCaughtUp = false;
+    const database = new Proxy(all.site("b").node.database, {
+      get(target, name) {
+        hasCaughtUp ||= /^(get|run)/.test(String(name));
+        const value = name === "site" && !hasCaughtUp ? undefined : Reflect.get(target, name);
+        return typeof value === "function" ? value.bind(target) : value;
+      },
+    });
+    const { app } = application({ ...harness().server.context, database, clock: all.clock });
+    const request = new Request(url, { ...init, headers: { "ankylo-session": session } });
+    return Promise.resolve(app.fetch(request));
+  };
+  equal((await (await send({})).json()).code, "version_abandoned");
+  const written = await send({ method: "PUT", body: "2" });
+  await written.text();
+  deepEqual([written.ok, written.headers.get("ankylo-session")], [true, session]);
+});
