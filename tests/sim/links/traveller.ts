@@ -56,6 +56,8 @@ export class Traveller {
     const { random, sites } = stage;
     while (!isOver()) {
       if (random.below(3) === 0) this.#site = drawOne(random, sites);
+      // A later request may tag the session at another cluster, without bringing the write back.
+      if (this.#isUntagged) this.#write = undefined;
       const write = this.#write;
       if (!stage.isBusy) await pause(stage, 1_000);
       else if (write === undefined || random.below(3) === 0) await this.#set();
@@ -81,14 +83,9 @@ export class Traveller {
   }
 
   async #get(write: Write): Promise<void> {
-    // Tags end with a cluster's last link, and with them the guarantee.
-    const isCovered = !this.#mayUnlink || !this.#db.session.endsWith("0000");
-    // A later read may tag the session at another cluster, without bringing the write back.
-    if (!isCovered) this.#write = undefined;
-    await this.#call(async (db) => {
-      const value = await db.get(write.key, this.#drawConsistency());
-      if (isCovered) this.#judge(write, value);
-    });
+    await this.#call(async (db) =>
+      this.#judge(write, await db.get(write.key, this.#drawConsistency()))
+    );
   }
 
   /** Another program reads, with the write's versionstamp as its session. */
@@ -106,6 +103,8 @@ export class Traveller {
   /** Runs a call of the client. After a refusal, it has a new session without writes. */
   async #call(call: (db: Client) => Promise<void>): Promise<void> {
     const stage = this.#stage;
+    // Without a tag, a session from a cluster whose clock is ahead is refused as a version of the future.
+    const expected = this.#isUntagged ? ["invalid"] as const : [];
     await this.#application.call(this.#site, async () => {
       try {
         await call(this.#db);
@@ -118,7 +117,7 @@ export class Traveller {
           throw error;
         }
       }
-    });
+    }, expected);
   }
 
   #judge(write: Write, value: unknown): void {
@@ -132,6 +131,11 @@ export class Traveller {
 
   #drawConsistency(): { readonly maxStaleness?: "1m" } {
     return this.#stage.random.below(2) === 0 ? {} : { maxStaleness: "1m" };
+  }
+
+  /** Tags end with a cluster's last link, and with them the guarantee. */
+  get #isUntagged(): boolean {
+    return this.#mayUnlink && this.#db.session.endsWith("0000");
   }
 
   get #mayUnlink(): boolean {
