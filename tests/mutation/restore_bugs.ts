@@ -83,7 +83,7 @@ export const restoreBugs: readonly PlantedBug[] = [
   {
     name: "an HTTP worker hears of a promotion after the results that follow it",
     file: "server/threads/served_database.ts",
-    find: "database.retryScope !== toldScope || (awaitsPromotion && hasNews())",
+    find: "isChanged || (awaitsPromotion && hasNews())",
     replace: "false",
     tests: ["tests/server/requests/exchange/restore_wait_test.ts"],
   },
