@@ -103,18 +103,24 @@ const lostExpiry: Rule = (entry, all, { shown, lost, isCounter }) => {
 
 /** Of the updates that have the same result and that nothing has replaced, only one can have taken effect. */
 const lostUpdate: Rule = (entry, all, { lost }) => {
+  const isListed = (id: string | undefined): boolean => lost.some((one) => one.id === id);
+  // An equal value that wins makes no version. A write whose parent is still listed has replaced such a value.
+  const mayHaveReplaced = (next: Entry, one: Entry): boolean =>
+    mayHaveSeen(next, one, all) ||
+    (!next.isTouch && isListed(next.parent) && next.before?.text === one.after?.text);
   // A touch takes the place of the write that it has seen.
   const isSettled = (one: Entry): boolean =>
-    lost.some(({ id }) => id === one.id) ||
+    isListed(one.id) ||
     later(one, all).some((next) =>
       next.isTouch && !next.isPrevious && next.parent === one.id
         ? isSettled(next)
-        : mayHaveSeen(next, one, all)
+        : mayHaveReplaced(next, one)
     );
   const isOpen = (one: Entry) =>
     one.isDerived && !one.isPrevious && one.after?.text === entry.after?.text && !isSettled(one);
-  const twin = isOpen(entry) ? all.find((one) => one !== entry && isOpen(one)) : undefined;
-  return twin && `has the same result as ${twin.id}, and neither is listed`;
+  // The writes of one site are never concurrent.
+  const twin = isOpen(entry) && all.find((one) => one.site !== entry.site && isOpen(one));
+  return twin ? `has the same result as ${twin.id}, and neither is listed` : undefined;
 };
 
 /** A word that a write has removed is shown only if another write than a `touch` has kept it. */
