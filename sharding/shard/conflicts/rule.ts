@@ -25,6 +25,7 @@ import {
   byRank,
   expiryOfWrite,
   isOutdone,
+  isResent,
   isSameValue,
   noteOf,
   type View,
@@ -125,7 +126,9 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
     const continued = own && isSameType(own.envelope, envelope) ? own : undefined;
     const amount = nextAmount(continued, { ...local, envelope, delta: intent.delta }, view);
     // A delete or an expired value stays beneath: without it an older loser would stand there.
-    writes = [...writes.filter((one) => one !== own), amount];
+    const isReplaced = (one: Write): boolean =>
+      one === own || (local.mergeRules !== undefined && !!continued && isResent(one, continued));
+    writes = [...writes.filter((one) => !isReplaced(one)), amount];
     // A new expiry is that of the whole counter, which an amount cannot state.
     const isRenewal = local.mergeRules !== undefined && view.envelope !== undefined &&
       expiryOfWrite({ envelope }) !== expiryOfWrite({ envelope: view.envelope });

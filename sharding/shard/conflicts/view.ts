@@ -155,8 +155,11 @@ export function viewOf(writes: readonly Write[], now: number, rules: ViewRules):
     const isRenewed = mergeRules !== undefined && base !== undefined && isRenewedBy(amount, base) &&
       isSameType(amount.envelope, base.envelope);
     if (isOver(amount, now) && !isRenewed) expired.push(amount);
-    else if (isOutdone(amount, amounts)) lost.push(amount);
-    else if (!isAlone || !isSpent(amount, ending)) running.push(amount);
+    else if (isOutdone(amount, amounts)) {
+      const isCounted = mergeRules &&
+        amounts.some((one) => isResent(amount, one) && !isOutdone(one, amounts));
+      (isCounted ? shown : lost).push(amount);
+    } else if (!isAlone || !isSpent(amount, ending)) running.push(amount);
   }
   const lead = value ?? running.toSorted(byRank)[0];
   const counted: Write[] = [];
@@ -225,6 +228,12 @@ function termsOf(amount: Write, ending: readonly Write[]): [Count, Count] {
 export function isOutdone(amount: Write, writes: readonly Write[]): boolean {
   return amount.isAmount &&
     writes.some((one) => one.birth === amount.birth && byRank(one, amount) < 0);
+}
+
+/** Tells whether two amounts are one, which its cluster has sent again under a new identity after a rollback. */
+export function isResent(amount: Write, other: Write): boolean {
+  return amount.isAmount && amount.birth === other.birth && amount.version === other.version &&
+    amount.identity !== other.identity && isSameValue(amount.envelope, other.envelope);
 }
 
 /** Tells whether an amount was met as it is. Later additions give a key a value, also if they come to 0. */

@@ -116,6 +116,16 @@ Deno.test("changeWrites() lets a state of an amount go that a setback has left",
   same([east.text, east.lost], ["3", []]);
 });
 
+Deno.test("an amount that is sent again after a rollback counts once, and is no conflict", () => {
+  const [east] = sites();
+  east.links = { ...east.links, mergeRules: "shared" };
+  const fresh = [1, 3].map((identity) => writeOf([identity, 5], "7", { kind: "add", birth: "b" }));
+  east.change({ known: [], fresh, seen: new Map(), isTold: false });
+  same([east.text, east.lost], ["7", []]);
+  east.add(2);
+  same([east.text, east.lost], ["9", []]);
+});
+
 Deno.test("refusalOfKeys() refuses away from home, and with too many open conflicts", () => {
   const [home, away] = sites({ kind: "home", home: "c1", url: "u" });
   const refusal = { outcome: "refused", reason: "not_home", key: "k", home: "c1", url: "u" };
