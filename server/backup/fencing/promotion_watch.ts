@@ -86,6 +86,8 @@ export class PromotionWatch {
   #finding: UndecidedPromotion | undefined;
   /** A record that will fence the cluster once those before it have their decisions. */
   #laterFence: FoundPromotion | undefined;
+  /** True if the last read has found a record, but failed on those after it. */
+  #isReadIncomplete = false;
   /** True while it is open whether a record has preceded the restore of this cluster. */
   #isOrdering = false;
   /** By timeline, the number of the last record that a check has passed over. */
@@ -136,7 +138,7 @@ export class PromotionWatch {
 
   /** The time since the last check; Infinity if it failed, or was followed by an outage. */
   get ageMs(): number {
-    return this.#node.clock.monotonicMs() - this.#checkedAtMs;
+    return this.#isReadIncomplete ? Infinity : this.#node.clock.monotonicMs() - this.#checkedAtMs;
   }
 
   /** Records that the cluster is not archiving, or that this node cannot tell. */
@@ -275,6 +277,7 @@ export class PromotionWatch {
     const [archive, target, unlisted] = [this.#archive, this.target, this.#unlisted];
     if ((archive ?? unlisted) === undefined || !this.#ownsTimeline) return;
     if (this.finding !== undefined || this.#isOrdering) return;
+    this.#isReadIncomplete = false;
     const elapsedMs = stopwatch(clock);
     const timelines = archive === undefined ? [] : watchedTimelines(archive);
     // Earlier checks prove nothing about a predecessor that the cluster has only just found in the archive.
@@ -495,8 +498,13 @@ export class PromotionWatch {
         this.#laterFence = next;
         break;
       }
+    } catch (error) {
+      // The next attempt starts over, because a record that was not read may fence the cluster.
+      this.#isReadIncomplete = evidence === "running";
+      throw error;
     } finally {
-      this.#finding = { ...finding, keptArchiving: evidence !== "absent" };
+      const keptArchiving = evidence !== "absent";
+      this.#finding = this.#isReadIncomplete ? undefined : { ...finding, keptArchiving };
       onFinding();
     }
   }

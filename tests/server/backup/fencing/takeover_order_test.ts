@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { ArchiveError, takeoversOf } from "../../../../storage/mod.ts";
 import {
   onlyRecords,
@@ -219,29 +219,41 @@ for (const clockAheadMs of [0, 600_000]) {
   );
 }
 
-// Guarantee: BAK-11
-scenario(
-  "a primary writes nothing between a record that spares it and one that fences it",
-  {},
-  async ({ sites, east, west }) => {
-    const followed = await settledTimeline(sites, east);
-    const spare = await openStandby(sites, east);
-    spare.archiveFault = "failing";
-    east.beforeArchiveCall = (method, name) =>
-      method !== "put" && name.includes("promoted/")
-        ? Promise.reject(new ArchiveError("store_refused", "Denied"))
-        : Promise.resolve();
-    west.beforeArchiveCall = onlyRecords;
-    await promote(west, { force: true });
-    await sites.clock.sleep(2_000);
-    equal(await write(east), "committed");
-    await sites.clock.sleep(5_000);
-    stop(east);
-    stop(west);
-    [spare.archiveFault, east.beforeArchiveCall] = [undefined, undefined];
-    await sites.clock.sleep(5_000);
-    await promote(spare, { force: true });
-    equal((await takeoversOf(sites.store, followed)).length, 2);
-    await assertFencedOnReturn(sites, east);
-  },
-);
+for (const outageMs of [0, 100]) {
+  // Guarantee: BAK-11
+  scenario(
+    `a primary writes nothing between two records, if the second is unreadable for ${outageMs} ms`,
+    { east: { nodeCount: 3 } },
+    async ({ sites, east, west }) => {
+      const followed = await settledTimeline(sites, east);
+      const spare = await openStandby(sites, east);
+      spare.archiveFault = "failing";
+      east.beforeArchiveCall = (method, name) =>
+        method !== "put" && name.includes("promoted/")
+          ? Promise.reject(new ArchiveError("store_refused", "Denied"))
+          : Promise.resolve();
+      west.beforeArchiveCall = onlyRecords;
+      await promote(west, { force: true });
+      await sites.clock.sleep(2_000);
+      equal(await write(east), "committed");
+      await sites.clock.sleep(5_000);
+      stop(east);
+      stop(west);
+      [spare.archiveFault, east.beforeArchiveCall] = [undefined, undefined];
+      await sites.clock.sleep(5_000);
+      await promote(spare, { force: true });
+      equal((await takeoversOf(sites.store, followed)).length, 2);
+      let firstMs: number | undefined;
+      east.beforeArchiveCall = (_, name) => {
+        if (!name.endsWith("-2.json")) return Promise.resolve();
+        firstMs ??= sites.clock.monotonicMs();
+        return sites.clock.monotonicMs() < firstMs + outageMs
+          ? Promise.reject(new ArchiveError("store_unavailable", "Cut"))
+          : Promise.resolve();
+      };
+      // Without the former archiver, the first decision takes longer.
+      await assertFencedOnReturn(sites, east, east.names.slice(1));
+      ok(firstMs !== undefined);
+    },
+  );
+}
