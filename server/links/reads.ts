@@ -119,7 +119,7 @@ export class LinkReads {
   /** Returns the last commit up to a version, which may be any. Undefined if the log has none any more. */
   async lastCommit(version: number, options: Deadline): Promise<number | undefined> {
     const { found, horizon } = await this.#commitUpTo(version, options);
-    return found > horizon || found === version ? found : undefined;
+    return found >= Math.max(horizon, 1) || found === version ? found : undefined;
   }
 
   /**

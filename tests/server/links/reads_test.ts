@@ -180,6 +180,15 @@ Deno.test("LinkReads says so if VACUUM was there before", async () => {
   deepEqual(node.database.holders().filter(({ kind }) => kind === "link"), []);
 });
 
+Deno.test("LinkReads finds the last commit of an idle cluster at the horizon", async () => {
+  await using node = await TestNode.open({ retentionMs: 1_000 });
+  const data = await LinkedData.open(node);
+  await data.set(["a/1"]);
+  const last = await data.set(["a/1"]);
+  await node.passAnHour();
+  equal(await data.reads.lastCommit(last + 1_000, data.soon), last);
+});
+
 Deno.test("LinkReads estimates what waits from a sample, and counts many lost writes only now and then", async () => {
   await using node = await TestNode.open();
   const data = await LinkedData.open(node);
