@@ -63,7 +63,7 @@ const flagUpdate = 0x20;
 const mark = "~";
 const pattern = /^~[0-9a-z]+((\.[0-9a-z]+){3}((\.[0-9a-z]+){2})?)?$/;
 
-/** The `root` of an amount that has kept the expiry of its counter. */
+/** The `root` of an amount that has kept or renewed the expiry of its counter. */
 export const inheritedLifetime: string = mark + (flagShared | flagFlexible).toString(36);
 
 /** Returns the `root` of a write with a lifetime. It has at most 61 characters. */

@@ -241,8 +241,8 @@ function nextAmount(
   const deletes = base === undefined ? ending : [];
   const rank = Math.max(version + local.correctionMicros, (own?.rank ?? 0) + 1);
   const at = expiryOfWrite({ envelope });
-  const isInherited = local.mergeRules === "shared" && at !== Infinity && shown !== undefined &&
-    at === expiryOfWrite({ envelope: shown });
+  // Unless it creates the key, its expiry is that of the whole counter, whether it keeps or renews it.
+  const isInherited = local.mergeRules === "shared" && at !== Infinity && shown !== undefined;
   return {
     ...name,
     ...exactIf(isExact),

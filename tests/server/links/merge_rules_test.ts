@@ -248,6 +248,23 @@ for (const [release, shape] of [["this", {}], ["the previous", previous]] as con
   });
 }
 
+Deno.test("Concurrent increments with a TTL all last until the later expiry", async () => {
+  await using all = await linked({ east: {}, west: {} });
+  const [east, west] = all.sites.values();
+  const add = (operand: number, ttlMicros: number): Mutation[] => [
+    { op: "add", key: "k", operand, ttlMicros },
+  ];
+  await commit(east, add(1, 10 * secondMicros));
+  let renewedAt = 0;
+  await apart(
+    all,
+    () => commit(east, add(10, 10 * secondMicros)),
+    async () => renewedAt = await commit(west, add(100, hourMicros)),
+  );
+  await all.clock.sleep(20_000);
+  deepEqual(await outcome(all, "k"), [111, renewedAt + hourMicros, 0]);
+});
+
 Deno.test("An increment with a TTL renews the increments of other sites", async () => {
   await using all = await linked({ east: {}, west: {} });
   const [east, west] = all.sites.values();
