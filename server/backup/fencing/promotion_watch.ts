@@ -63,6 +63,8 @@ type Evidence = "watching" | "running" | "absent";
 export const checkMsMax = 3_000;
 /** The most reads that one attempt starts while none responds. */
 const readCountMax = 20;
+/** The same for one request during an investigation, while writes wait. */
+const requestCountMax = 5;
 const attemptCount = 3;
 const retryMs = 150;
 /** Uploads rely on a check for this long. */
@@ -84,6 +86,8 @@ export class PromotionWatch {
   readonly #startedAt: number;
   #running: Promise<void> | undefined;
   #finding: UndecidedPromotion | undefined;
+  /** The running search for evidence on a record of the cluster's own timelines. */
+  #investigation: Promise<void> | undefined;
   /** A record that will fence the cluster once those before it have their decisions. */
   #laterFence: FoundPromotion | undefined;
   /** True if the last read has found a record, but failed on those after it. */
@@ -249,17 +253,16 @@ export class PromotionWatch {
     });
     // A record may have been written and lost while this node was not watching.
     const store = this.#checkedAtMs === -Infinity ? readingCopies(observed) : observed;
-    const reads: Promise<number>[] = [];
+    let readCount = 0;
+    const read = (): Promise<number> => {
+      readCount++;
+      const elapsedMs = stopwatch(clock);
+      return this.#read(store).then(elapsedMs);
+    };
     try {
-      while (reads.length < readCountMax) {
-        const elapsedMs = stopwatch(clock);
-        reads.push(this.#read(store).then(elapsedMs));
-        const durationMs = await withTimeLimit(Promise.race(reads), { clock, limitMs: checkMsMax });
-        if (durationMs !== undefined) return durationMs;
-      }
-      throw new ArchiveError("store_unavailable", "The archive does not respond to reads");
+      return await hedged(read, { clock, countMax: readCountMax });
     } finally {
-      if (reads.length > 1) losers.abort();
+      if (readCount > 1) losers.abort();
     }
   }
 
@@ -276,7 +279,9 @@ export class PromotionWatch {
     const { clock } = this.#node;
     const [archive, target, unlisted] = [this.#archive, this.target, this.#unlisted];
     if ((archive ?? unlisted) === undefined || !this.#ownsTimeline) return;
-    if (this.finding !== undefined || this.#isOrdering) return;
+    if (this.#isOrdering) return;
+    // A hedged read that returned before the search has ended would abort it.
+    if (this.finding !== undefined) return await this.#investigation;
     this.#isReadIncomplete = false;
     const elapsedMs = stopwatch(clock);
     const timelines = archive === undefined ? [] : watchedTimelines(archive);
@@ -285,9 +290,21 @@ export class PromotionWatch {
       this.#history = new WatchHistory(clock.monotonicMs(), clock.wallMicros() / 1_000);
     }
     this.#watched = timelines;
-    const takeovers = this.#openTakeovers(store, timelines);
+    // Hedged reads join an investigation, so it must repeat lost requests itself.
+    const persistent = wrapStore(
+      store,
+      (call) =>
+        this.#investigation === undefined
+          ? call()
+          : hedged(call, { clock, countMax: requestCountMax }),
+    );
+    const takeovers = this.#openTakeovers(persistent, timelines);
     const first = await takeovers.next();
-    if (!first.done) return await this.#investigate(first.value, takeovers);
+    const next = first.done ? this.#lostFence() : first.value;
+    if (next !== undefined) {
+      return await (this.#investigation ??= this.#investigate(next, takeovers)
+        .finally(() => this.#investigation = undefined));
+    }
     const adopted = unlisted && await this.#readLineage(store, unlisted);
     if (unlisted !== undefined && adopted !== undefined) {
       const restoredAt = this.#node.machine.state.events.find(({ kind }) => kind === "restored")
@@ -305,6 +322,14 @@ export class PromotionWatch {
     const isCurrent = elapsedMs() < checkMsMax || this.#isSlow;
     if (this.#node.wasSuspended()) this.noteOutage();
     if (isCurrent) this.#history.noteCheck(clock.monotonicMs(), clock.wallMicros() / 1_000);
+  }
+
+  /** Returns the record that holds back writes, if checks no longer reach it. It takes the first missing number. */
+  #lostFence(): FoundPromotion | undefined {
+    const fence = this.#laterFence;
+    if (fence === undefined || !this.#isUndecided(fence)) return undefined;
+    const number = this.#passedCount(fence.timeline) + 1;
+    return number <= fence.number ? this.#laterFence = { ...fence, number } : undefined;
   }
 
   /** Yields one record of each takeover that needs a decision. It passes over the records before the first. */
@@ -546,6 +571,20 @@ export class PromotionWatch {
     );
     return hasGoneOn ? "running" : "absent";
   }
+}
+
+/** Starts a further read whenever none has completed in time, and returns the first result. @throws {ArchiveError} */
+async function hedged<T>(
+  read: () => Promise<T>,
+  { clock, countMax }: { readonly clock: Clock; readonly countMax: number },
+): Promise<T> {
+  const reads: Promise<{ readonly result: T }>[] = [];
+  while (reads.length < countMax) {
+    reads.push(read().then((result) => ({ result })));
+    const first = await withTimeLimit(Promise.race(reads), { clock, limitMs: checkMsMax });
+    if (first !== undefined) return first.result;
+  }
+  throw new ArchiveError("store_unavailable", "The archive does not respond to reads");
 }
 
 /** Returns a function that tells the milliseconds since this call. Only the wall clock counts a suspension. */
