@@ -201,8 +201,8 @@ function noticesOf(counts: Counts): string[] {
     locked > 0 && `skipped ${counted(locked, "lock")} held at present`,
     extended > 0 && `kept the longer TTL of ${counted(extended, "key")} with an unchanged value`,
     counts.received > 0 &&
-    `skipped ${counted(counts.received, "key")} whose change came over a link, and may include ` +
-      "writes from before the target; restore them at the site that wrote them: " +
+    `skipped ${counted(counts.received, "key")} that a linked site may have written before ` +
+      "the target; restore them at the site that wrote them, or copy them with --into-prefix: " +
       counts.receivedKeys.map(visible).join(", ") +
       (counts.received > shownCountMax ? " and others" : ""),
     existingJobs > 0 && `skipped ${counted(existingJobs, "job")} still in a queue`,

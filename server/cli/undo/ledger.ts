@@ -161,12 +161,12 @@ export class Ledger {
     this.#insertLost(key, { ...times, value: undefined, isPartial: false, absorbed: "known" });
   }
 
-  /** Notes that the history may lack writes which a version has absorbed. A restore only warns of that. */
+  /** Notes that the history may lack writes which a version has absorbed. A copy reverts nothing, so it only warns. */
   markUnverified(key: string, version: number): void {
     const text = "SELECT 1 FROM versions WHERE key = ? AND version = ? AND role = 'selected'";
     if (this.#sql(text).get(hexOf(key), version) === undefined) return;
     this.hasUnverified = true;
-    if (this.selection.request.isRestore) return;
+    if (this.selection.request.isCopy) return;
     this.#insertLost(key, {
       version,
       time: version,
@@ -247,7 +247,8 @@ export class Ledger {
 
   /** Tells whether the writes of other sites keep a key from being reverted. */
   isUndecided(key: string): boolean {
-    const text = "SELECT 1 FROM plan WHERE key = ? AND outcome IN ('changed', 'received')";
+    const text =
+      "SELECT 1 FROM plan WHERE key = ? AND outcome IN ('changed', 'received', 'unverified')";
     return this.#sql(text).get(hexOf(key)) !== undefined;
   }
 

@@ -39,8 +39,8 @@ export async function withLinkedWrites(
     if (!isUnanswered) throw error;
   });
   if (!present?.site) return await restore(past);
-  const request = { range, since: versionstampText(past.version), isRestore: true };
   const isCopy = options.intoPrefix !== undefined;
+  const request = { range, since: versionstampText(past.version), isRestore: true, isCopy };
   using plan = await planUndo(context, request).catch((error) => {
     if (!(error instanceof CliError) || error.code !== "not_covered") throw error;
     context.warn(

@@ -20,7 +20,8 @@ import type { WriteGroup } from "./tally.ts";
 const skipTexts: Readonly<Record<SkipReason, string>> = {
   changed: "has another write since",
   received: "its change came over a link, and may include other writes; revert it at its site",
-  unverified: "a linked site may have made the same change; `ankylo restore` reverts it anyway",
+  unverified:
+    "a linked site may have made the same change; `ankylo restore --into-prefix` copies its earlier value",
   not_unique: "its unique value is taken",
   job: "belongs to a job",
   leased: "attached to a lease",

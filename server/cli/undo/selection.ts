@@ -23,6 +23,8 @@ export interface UndoRequest {
   readonly site?: string;
   /** Selects the writes of earlier undos too, as a restore to `since` reverts them. */
   readonly isRestore?: boolean;
+  /** Set if the restore writes to another prefix. */
+  readonly isCopy?: boolean;
 }
 
 /** A write, or the drop of a partition. */

@@ -138,7 +138,7 @@ Deno.test("undo and restore decide alike from the archive and from the retained 
   }, (folder) => ({ shards: "2", archive: `file://${folder}/archive` })));
 
 for (const hasArchive of [true, false]) {
-  Deno.test(`under a retention rule, undo keeps an absorbed delete ${hasArchive ? "with" : "without"} an archive`, () =>
+  Deno.test(`under a retention rule, undo and restore keep absorbed writes ${hasArchive ? "with" : "without"} an archive`, () =>
     withSites(
       ["east", "west"],
       async (sites) => {
@@ -157,12 +157,19 @@ for (const hasArchive of [true, false]) {
         // A link delays vacuum by ten seconds.
         await east.text("link remove west --force");
         await vacuumHistory(east);
+        const restore = `restore --prefix u/ --to ${since}`;
+        await east.text(`${restore} --into-prefix old/ -y`);
+        deepEqual(Object.values(await east.values("old/")), [1, 1, 5, 1]);
         const lines = await east.json(`undo -p u/ --since ${since} -y`, 3);
         const skipped = lines.filter((line) =>
           Object.values(line).includes(hasArchive ? "changed" : "unverified")
         );
         deepEqual(skipped.map(({ key }) => key), ["u/equal", "u/gone", "u/max"]);
-        deepEqual(await east.values(), { "u/equal": large, "u/max": 1_000, "u/own": 1 });
+        const kept = { "u/equal": large, "u/max": 1_000, "u/own": 1 };
+        deepEqual(await east.values(), kept);
+        await east.write({ "u/later": 2 });
+        match(await east.text(`${restore} --delete-new -y`, 3), /link.*u\/equal, u\/gone, u\/max/);
+        deepEqual(await east.values(), kept);
       },
       (folder) => ({
         retention: "1s",
