@@ -172,7 +172,7 @@ async function useDocuments(client: Client): Promise<void> {
 async function useQueue(client: Client): Promise<void> {
   const run = successOf(client);
   const path = { queue: "my team/mail" };
-  const query = { backoff: ["1h", 7_200], attempts: 3, job_id: awkward };
+  const query = { backoff: ["1h", "7200s"], attempts: 3, job_id: awkward };
   await run("putItem", { path, query, body: { to: "ada" } });
   deepEqual((await run("getQueuedJob", { path: { ...path, jobId: awkward } })).value, {
     to: "ada",
