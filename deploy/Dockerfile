@@ -5,7 +5,7 @@
 # /data is the data directory, /etc/ankylo holds tokens, the cluster secret and certificates, and /backup can
 # hold an archive. Commands that read an archive also need /tmp. Everything else can be read-only:
 # run it with --read-only --tmpfs /tmp.
-FROM denoland/deno:2.9.10
+FROM denoland/deno:2.9.11
 
 # These replace the labels of the base image. A release adds its version, revision and repository.
 LABEL org.opencontainers.image.title="Ankylo" \

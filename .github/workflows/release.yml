@@ -43,6 +43,6 @@ jobs:
           registry: ${{ env.IMAGE_REGISTRY }}
           username: ${{ github.actor }}
           password: ${{ github.token }}
-      - run: npx -y deno@2.9.10 task release
+      - run: npx -y deno@2.9.11 task release
         env:
           GH_TOKEN: ${{ github.token }}

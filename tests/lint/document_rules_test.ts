@@ -28,7 +28,7 @@ Deno.test("missingFiles() finds a path in backticks that is not there", () => {
 Deno.test("missingTasks() finds a task that deno.json does not have", () => {
   const settings = '{ "tasks": { "start": "x" } }';
   const check = (text: string) => missingTasks(plant({ "deno.json": settings, "a.md": text }));
-  finds(check("`npx -y deno@2.9.10 task gone`"), /no task gone/);
+  finds(check("`npx -y deno@2.9.11 task gone`"), /no task gone/);
   finds(check("`deno task start` and `deno task test:x`"), /no task test:x/);
 });
 
