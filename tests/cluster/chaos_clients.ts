@@ -145,6 +145,7 @@ interface Answered {
   readonly status: number;
   readonly body: string;
   readonly etag: string | null;
+  readonly session?: string | null;
   readonly code: string;
 }
 
@@ -310,7 +311,14 @@ export async function ask(
     // A node that refuses at once would get most of the requests.
     if (status >= 500 || status === 429) await sleep(100);
     const code = status >= 400 ? codeOf(body) : "";
-    return { status, body, etag: response.headers.get("etag"), code };
+    const { headers } = response;
+    return {
+      status,
+      body,
+      etag: headers.get("etag"),
+      session: headers.get("ankylo-session"),
+      code,
+    };
   } catch {
     note(stage, 0);
     await sleep(100);

@@ -116,7 +116,7 @@ export async function readOwnWrite(stage: ChaosStage, { client, count }: Step): 
   const key = `chaos/session/${client}.${count}`;
   const written = await ask(stage, "PUT", key, { body: "x" });
   if (written.status !== 200) return;
-  const headers = { "ankylo-session": JSON.parse(written.body).versionstamp };
+  const headers = { "ankylo-session": written.session ?? "" };
   const { status } = await ask(stage, "GET", `${key}?consistency=eventual`, { headers });
   if (status === 200) stage.notes.looks.sessions++;
   if (status === 404) stage.notes.wrongs.push(["sessions", `The writer of ${key} did not find it`]);

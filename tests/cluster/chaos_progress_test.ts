@@ -9,10 +9,10 @@ Deno.test("judgeOverload() accepts shed requests, but no collapse and no flood o
     [0, 0, { 429: 9_000 }, false],
   ];
   for (const [before, commitsPerSecond, statuses, expected] of cases) {
-    const { isMade, text } = judgeOverload({ commitsPerSecond: before, statuses: {} }, {
-      commitsPerSecond,
-      statuses,
-    });
+    const { isMade, text } = judgeOverload(
+      { commitsPerSecond: before, statuses: {} },
+      { commitsPerSecond, statuses },
+    );
     equal(isMade, expected, text);
   }
 });

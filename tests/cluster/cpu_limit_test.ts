@@ -43,35 +43,35 @@ Deno.test("Leaders spread from a node under a CPU limit, and status says why", {
     const cgroup = stack.use(new CpuCgroup(0.2));
     const names = ["a", "b", "c"];
     const peers = freePorts(3).map((port) => `127.0.0.1:${port}`);
-    const nodes = await Promise.all(names.map((name, index) =>
-      ServerProcess.whenReady(stack.use(launchServer({
-        dataDirectory: `${folder}/${name}`,
-        // The nodes must not see that other tests keep the machine busy.
-        denoFlags: ["-A", "--deny-sys=cpus", "--no-check"],
-        arguments: [
-          ...[
-            "--name",
-            name,
-            "--peer-listen",
-            peers[index],
-            "--shards",
-            "6",
-            "--http-workers",
-            "0",
+    const nodes = await Promise.all(
+      names.map((name, index) =>
+        ServerProcess.whenReady(stack.use(launchServer({
+          dataDirectory: `${folder}/${name}`,
+          // The nodes must not see that other tests keep the machine busy.
+          denoFlags: ["-A", "--deny-sys=cpus", "--no-check"],
+          arguments: [
+            ...[
+              "--name",
+              name,
+              "--peer-listen",
+              peers[index],
+              "--shards",
+              "6",
+              "--http-workers",
+              "0",
+            ],
+            ...["--cluster", names.map((one, at) => `${one}=${peers[at]}`).join()],
+            // An election must not be what moves the leaders.
+            ...["--election-timeout", "5s"],
           ],
-          ...["--cluster", names.map((one, at) => `${one}=${peers[at]}`).join()],
-          // An election must not be what moves the leaders.
-          ...["--election-timeout", "5s"],
-        ],
-      })))
-    ));
+        })))
+      ),
+    );
     const leaders = async (): Promise<(string | null)[]> => {
       const picture: ClusterPicture = await (await fetch(`${nodes[0].url}/v1/cluster`)).json();
       return [...new Set([picture.metaLeader, ...picture.shardLeaders])];
     };
-    await untilPasses(() =>
-      fill(nodes[0].url)
-    );
+    await untilPasses(() => fill(nodes[0].url));
     let name = "";
     await untilPasses(async () => {
       const [first, ...others] = await leaders();

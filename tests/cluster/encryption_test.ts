@@ -41,10 +41,12 @@ function* filesIn(folder: string): Generator<readonly [string, Buffer]> {
     const path = `${folder}/${name}`;
     if (name === "audit") continue;
     if (isDirectory) yield* filesIn(path);
-    else {yield [
+    else {
+      yield [
         path,
         Buffer.from(unlessGone(() => Deno.readFileSync(path).buffer) ?? new ArrayBuffer(0)),
-      ];}
+      ];
+    }
   }
 }
 

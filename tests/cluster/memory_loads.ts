@@ -77,10 +77,14 @@ export const memoryLoads = {
     mayBeTooLarge: true,
     count: 24,
     request: (index) =>
-      post("/v1/txn", {
-        reads: keysFrom(index, index % 2 === 0 ? 2 : 15).map((key) => ({ key })),
-        mutations: [{ op: "delete", key: "absent" }],
-      }, { "idempotency-key": `keyed-reads-${index}` }),
+      post(
+        "/v1/txn",
+        {
+          reads: keysFrom(index, index % 2 === 0 ? 2 : 15).map((key) => ({ key })),
+          mutations: [{ op: "delete", key: "absent" }],
+        },
+        { "idempotency-key": `keyed-reads-${index}` },
+      ),
   },
   enqueues: {
     count: 32,

@@ -56,11 +56,13 @@ testWith(
       const store = storeAt(server, { credentials: await assumePolicy(server, policyFor(policy)) });
       for (const duty of dutiesOfPolicies.get("Writer") ?? []) {
         if (duties.includes(duty)) await probeAccess(store, duty);
-        else {await rejects(
+        else {
+          await rejects(
             probeAccess(store, duty),
             { code: "store_refused" },
             `${policy} ${duty}`,
-          );}
+          );
+        }
       }
     }
     const store = storeAt(server, {
@@ -111,11 +113,10 @@ testWith("MinIO", "lets no policy destroy a version, even without Object Lock", 
     );
     const path = `unlocked/prod/standby/a?versionId=${versions[0].versionId}`;
     const { status } = await sendSigned({ ...server, credentials }, path, { method: "DELETE" });
-    deepEqual([policy, status, await setVersioning({ ...server, credentials }, "Suspended")], [
-      policy,
-      403,
-      403,
-    ]);
+    deepEqual(
+      [policy, status, await setVersioning({ ...server, credentials }, "Suspended")],
+      [policy, 403, 403],
+    );
   }
   deepEqual(await versionsIn(store), versions);
 });
