@@ -21,9 +21,10 @@
  * - A node that leads before anything was sent since its own start assumes a full restart. With a
  *   silent peer, that costs a new identity and a resynchronization.
  * - If a rolled-back cluster may have run concurrently with its lost commits, its clock is behind
- *   them or its log was gone at its start, the new timeline begins at its last page. A later write
- *   can then get two IDs and reappear after a delete. Two clones that send to different peers can
- *   lose writes.
+ *   them or its log is gone, the new timeline begins at its last page. A later write can then get
+ *   two IDs and reappear after a delete.
+ * - Writes can be lost if a cluster and its clone both accept them, or if a rolled-back cluster
+ *   commits while its clock is behind the lost commits. They then pass for shared history.
  *
  * @module
  */
@@ -262,11 +263,8 @@ export class Setbacks {
   async #lastShared(link: Definition, missing: number): Promise<number> {
     const { states, reads } = this.#config;
     const { givenAt } = states.book;
-    // VACUUM may have removed the log since the start, which has noted the last commit before it.
-    const noted = this.#start?.after ?? 0;
     const lastUpTo = async (version: number) =>
-      await reads.lastCommit(version, states.soon) ??
-        (givenAt < noted && noted < version ? noted : Math.min(version, link.givenAt));
+      await reads.lastCommit(version, states.soon) ?? Math.min(version, link.givenAt);
     const last = await lastUpTo(missing);
     // Else both may have run side by side, or this clock is behind.
     const isSuccessor = missing < this.#beganMicros && last - givenAt < ungivenMicrosMax;
