@@ -458,10 +458,11 @@ export class Engine {
   *entries(span: VersionSpan): Generator<ContentEntry | undefined, void, undefined> {
     this.#lifecycle.check();
     const through = Math.min(span.through, this.#memtables.newestVersion);
-    using opened = openCursor(this.#tree, { start: "", end: undefined }, {
-      after: span.after,
-      isFullScan: span.after === 0,
-    });
+    using opened = openCursor(
+      this.#tree,
+      { start: "", end: undefined },
+      { after: span.after, isFullScan: span.after === 0 },
+    );
     yield* entriesIn(opened.inner, { ...span, through });
   }
 

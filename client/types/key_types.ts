@@ -11,7 +11,8 @@ export type Duration = `${"" | `${number}${"w" | "d" | "h" | "m"}`}${number}${
   | "m"
   | "h"
   | "d"
-  | "w"}`;
+  | "w"
+}`;
 
 /** A schema of any library that follows https://standardschema.dev. */
 export interface StandardSchemaV1<Input = unknown, Output = Input> {

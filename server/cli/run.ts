@@ -88,10 +88,11 @@ const advices: readonly (readonly [RegExp, string])[] = [
 ];
 
 /** Verbs of other programs. By its letters alone, `delete` is nearest to `undelete`. */
-const meantVerbs: ReadonlyMap<string, string> = new Map([["delete", "del"], ["rm", "del"], [
-  "set",
-  "put",
-]]);
+const meantVerbs: ReadonlyMap<string, string> = new Map([
+  ["delete", "del"],
+  ["rm", "del"],
+  ["set", "put"],
+]);
 
 /** Names the flag that helps. The runtime's advice about permissions is for those who call deno themselves. */
 function withAdvice(code: string, message: string): string {

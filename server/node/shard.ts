@@ -241,12 +241,15 @@ function openIndexWork(
 ): ShardParts["indexJobs"] {
   const claim = async (notes: readonly ClaimNote[]) => {
     const command = { kind: "claim", notes } as const;
-    const { outcome } = await leader.run({
-      encode: (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
-      touched: footprint(command),
-      probe: () => {},
-      isRemembered: false,
-    }, { deadlineMs: clock.monotonicMs() + claimMsMax });
+    const { outcome } = await leader.run(
+      {
+        encode: (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
+        touched: footprint(command),
+        probe: () => {},
+        isRemembered: false,
+      },
+      { deadlineMs: clock.monotonicMs() + claimMsMax },
+    );
     if (outcome !== "committed") throw new Error(`Cannot claim: the shard returned ${outcome}`);
   };
   // All shards together take as much of the thread as one.

@@ -94,12 +94,15 @@ async function findPage(
 /** Returns the version of the commit; undefined if the item has changed. */
 async function rewrite(store: QueueStore, entry: StoredEntry): Promise<number | undefined> {
   const { key, version, bytes, contentType } = entry;
-  const result = await store.submit({
-    kind: "transaction",
-    checks: [{ key, version }],
-    mutations: [{ op: "set", key, value: { bytes, contentType } }],
-    reads: [],
-  }, { purpose: "move" });
+  const result = await store.submit(
+    {
+      kind: "transaction",
+      checks: [{ key, version }],
+      mutations: [{ op: "set", key, value: { bytes, contentType } }],
+      reads: [],
+    },
+    { purpose: "move" },
+  );
   if (result.outcome === "check_failed") return undefined;
   if (result.outcome !== "committed") throw store.errorOf(result, key);
   return result.version;

@@ -93,12 +93,15 @@ export async function buryExpired(
         return coverageMark("race lost: queue burial", outcome === "check_failed");
       }
       await raceWindow("queue marker sweep");
-      const { outcome } = await store.submit({
-        kind: "transaction",
-        checks: [{ key: prefix + id, version: job?.entry.version ?? null }],
-        mutations: [{ op: "delete", key }],
-        reads: [],
-      }, { purpose: "maintenance" });
+      const { outcome } = await store.submit(
+        {
+          kind: "transaction",
+          checks: [{ key: prefix + id, version: job?.entry.version ?? null }],
+          mutations: [{ op: "delete", key }],
+          reads: [],
+        },
+        { purpose: "maintenance" },
+      );
       coverageMark("race lost: queue marker sweep", outcome === "check_failed");
     }),
   );

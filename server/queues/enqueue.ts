@@ -176,12 +176,15 @@ export async function clearStaleRecord(
   const { job, record, plainVersion } = await readHolder(store, { prefix, jobId }, reading);
   if (job !== undefined || record === undefined) return plainVersion;
   const { key, version } = record;
-  const result = await store.submit({
-    kind: "transaction",
-    checks: [{ key, version }],
-    mutations: [{ op: "delete", key }],
-    reads: [],
-  }, { purpose: "move" });
+  const result = await store.submit(
+    {
+      kind: "transaction",
+      checks: [{ key, version }],
+      mutations: [{ op: "delete", key }],
+      reads: [],
+    },
+    { purpose: "move" },
+  );
   if (result.outcome === "committed" || result.outcome === "check_failed") return plainVersion;
   throw store.errorOf(result, key);
 }

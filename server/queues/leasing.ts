@@ -193,12 +193,15 @@ async function dropCopy(store: QueueStore, job: Job, recordedId: string): Promis
   // The job may have moved on since its record was read.
   if (current === undefined) return (await readRecord(store, job, reading))?.id !== recordedId;
   const { key, version } = job.entry;
-  const result = await store.submit({
-    kind: "transaction",
-    checks: [{ key, version }, { key: current.entry.key, version: current.entry.version }],
-    mutations: [{ op: "delete", key }],
-    reads: [],
-  }, { purpose: "move" });
+  const result = await store.submit(
+    {
+      kind: "transaction",
+      checks: [{ key, version }, { key: current.entry.key, version: current.entry.version }],
+      mutations: [{ op: "delete", key }],
+      reads: [],
+    },
+    { purpose: "move" },
+  );
   if (result.outcome === "committed" || result.outcome === "check_failed") return true;
   throw store.errorOf(result, key);
 }

@@ -76,10 +76,10 @@ export async function cancel(
       ...request === undefined ? [] : remembering(anchorOf(prefix, request), [code]),
       ...found && isCancellable(cancellation, stateCodes[code]) ? removalOf(found.job) : [],
     ];
-    const result = await store.submit({ kind: "transaction", checks, mutations, reads: [] }, {
-      request: attemptOf(request, attempt),
-      purpose: "move",
-    });
+    const result = await store.submit(
+      { kind: "transaction", checks, mutations, reads: [] },
+      { request: attemptOf(request, attempt), purpose: "move" },
+    );
     // The job has moved. The next read ends this at the deadline.
     if (result.outcome === "check_failed") continue;
     if (result.outcome !== "committed") throw store.errorOf(result, entry?.key);
@@ -146,12 +146,15 @@ export async function sweepRecords(
     if (await recordedJob(store, { prefix, record }, { deadlineMs }) !== undefined) return false;
     await raceWindow("queue record sweep");
     // A move rewrites the record, so this check also covers the item.
-    const { outcome } = await store.submit({
-      kind: "transaction",
-      checks: [{ key, version }],
-      mutations: [{ op: "delete", key }],
-      reads: [],
-    }, { purpose: "maintenance" });
+    const { outcome } = await store.submit(
+      {
+        kind: "transaction",
+        checks: [{ key, version }],
+        mutations: [{ op: "delete", key }],
+        reads: [],
+      },
+      { purpose: "maintenance" },
+    );
     coverageMark("race lost: queue record sweep", outcome === "check_failed");
     return outcome === "committed";
   }));

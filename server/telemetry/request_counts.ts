@@ -46,9 +46,9 @@ export type Unreported<Catalog> = {
 }[keyof Catalog];
 
 /** The paths that `metricsText` gives to the counters of a group. */
-type PathOf<Group extends keyof RequestCounts> = `${Group}_${SnakeCase<
-  WithUnit<keyof RequestCounts[Group]>
->}`;
+type PathOf<Group extends keyof RequestCounts> = `${Group}_${
+  SnakeCase<WithUnit<keyof RequestCounts[Group]>>
+}`;
 
 type WithUnit<Name> = Name extends `${infer Noun}${"Ms" | "Micros"}` ? `${Noun}Seconds`
   : Name extends `${infer Stem}yCount` ? `${Stem}${"ies" | "ys"}`

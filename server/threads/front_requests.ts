@@ -191,15 +191,18 @@ class PortBodies {
   }
 
   take(id: number): ReadableStream<Bytes> {
-    return new ReadableStream({
-      pull: async (controller) => {
-        const piece = await this.#port.call<Bytes | undefined>("body_read", id, asUrgent);
-        if (piece === undefined) controller.close();
-        // A copy: the host takes over the buffer of each piece.
-        else controller.enqueue(piece.slice());
+    return new ReadableStream(
+      {
+        pull: async (controller) => {
+          const piece = await this.#port.call<Bytes | undefined>("body_read", id, asUrgent);
+          if (piece === undefined) controller.close();
+          // A copy: the host takes over the buffer of each piece.
+          else controller.enqueue(piece.slice());
+        },
+        cancel: () => this.#port.note("body_cancel", id),
       },
-      cancel: () => this.#port.note("body_cancel", id),
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 
   async #read(id: number): Promise<Bytes | undefined> {

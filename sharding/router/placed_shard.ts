@@ -329,10 +329,11 @@ export class PlacedShard implements KnownGroup {
   ): Promise<Answer> {
     const { holders, neighbours, nodeId: own } = this.#config;
     const { nodeId = this.holderFor(options), deadlineMs, onStep } = options;
-    const asking = holders.ask(nodeId, { kind, groupId: this.groupId, question }, {
-      deadlineMs,
-      onStep,
-    });
+    const asking = holders.ask(
+      nodeId,
+      { kind, groupId: this.groupId, question },
+      { deadlineMs, onStep },
+    );
     const told = await (nodeId === own ? asking : neighbours.whileThere(nodeId, asking));
     // Its answer is right, but who took its place knows nothing of it.
     if (this.#isGone && options.nodeId === undefined) throw resharding();

@@ -212,10 +212,10 @@ export class LocalDatabase implements Database, ShardReader {
 
   measure(keys: readonly string[], options: MeasureOptions): Promise<number> {
     const { valueSizeBytesMax } = this.#config;
-    return measureValues({ keys, sizeBytesMax: options.sizeBytesMax, valueSizeBytesMax }, {
-      ...this.#context(options),
-      reads: this,
-    });
+    return measureValues(
+      { keys, sizeBytesMax: options.sizeBytesMax, valueSizeBytesMax },
+      { ...this.#context(options), reads: this },
+    );
   }
 
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult> {

@@ -85,10 +85,10 @@ export async function takeIncrementalBackup(
     readBytes = doneBytes;
     request.onProgress?.({ readBytes, totalBytes: Math.max(readBytes, 2 * totalBytes) });
   };
-  const route = await fetchRoute({ store, folder, from, to }, {
-    ...request,
-    onProgress: (done) => report(done.readBytes),
-  });
+  const route = await fetchRoute(
+    { store, folder, from, to },
+    { ...request, onProgress: (done) => report(done.readBytes) },
+  );
   let written: readonly TableMeta[] = [];
   try {
     const { reached, leftOut, metadata, changes } = route;

@@ -94,12 +94,14 @@ export class ValidJsonReader {
     if (Array.isArray(parent)) parent.push(value);
     else if (name === undefined) this.#name = value as string;
     else if (name !== "__proto__") parent[name] = value;
-    else {Object.defineProperty(parent, name, {
+    else {
+      Object.defineProperty(parent, name, {
         value,
         enumerable: true,
         writable: true,
         configurable: true,
-      });}
+      });
+    }
   }
 
   #string(): string {

@@ -280,10 +280,10 @@ function decodeIndex(reader: ByteReader): DeclaredIndex {
     wholeVersion: reader.varint(),
   };
   const position = index.wholeVersion === 0 ? reader.latin1Prefixed() : "";
-  return withIndexFlags({ ...index, position }, {
-    isExact: (flags & exactIndexFlag) !== 0,
-    hasArrayPaths: (flags & arrayPathsFlag) !== 0,
-  });
+  return withIndexFlags(
+    { ...index, position },
+    { isExact: (flags & exactIndexFlag) !== 0, hasArrayPaths: (flags & arrayPathsFlag) !== 0 },
+  );
 }
 
 /** Splits the fields of an index. */

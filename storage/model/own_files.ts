@@ -42,10 +42,11 @@ const groups: FolderLayout = { folders: [[/^000[0-9a-f]{13}$/, group]] };
 const scratch: FolderLayout = {
   files: anyOf(table, nodeFiles),
   get folders() {
-    return [[/^log$/, log], [/^groups$/, groups], [
-      /^(?:drill|restore|RESTORE\.scratch)$/,
-      scratch,
-    ]] as const;
+    return [
+      [/^log$/, log],
+      [/^groups$/, groups],
+      [/^(?:drill|restore|RESTORE\.scratch)$/, scratch],
+    ] as const;
   },
 };
 const keptBackup: FolderLayout = {

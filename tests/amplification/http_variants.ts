@@ -76,11 +76,14 @@ export function httpVariants(route: RouteDescription): Variant<GeneratedRequest>
           (parameters.find((one) => one.name === name)?.in ?? "header") === place
         ),
       );
-    const { target, method, headers } = requestOf({
-      ...{ id: 0, operation, method: route.method, query: valuesIn("query") },
-      path: route.path.replaceAll(/\{(\w+)\}/g, (_, name) => String(values[name])),
-      headers: { ...valuesIn("header"), ...type && { "Content-Type": type } },
-    }, { namespace: "", replies: new Map() });
+    const { target, method, headers } = requestOf(
+      {
+        ...{ id: 0, operation, method: route.method, query: valuesIn("query") },
+        path: route.path.replaceAll(/\{(\w+)\}/g, (_, name) => String(values[name])),
+        headers: { ...valuesIn("header"), ...type && { "Content-Type": type } },
+      },
+      { namespace: "", replies: new Map() },
+    );
     return {
       ...{ port: "api", method, target, headers: Object.fromEntries(headers) },
       body: type === undefined ? undefined : new TextEncoder().encode(jsonOf(content)),

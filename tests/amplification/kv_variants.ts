@@ -50,10 +50,11 @@ export function kvVariants(route: RouteDescription): Variant<GeneratedRequest>[]
         ? message([1, new Uint8Array(8)], [2, ValueEncoding.u64])
         : message([1, type === MutationType.delete ? "" : value(draft)], [2, ValueEncoding.bytes]);
       // Arithmetic needs keys that hold numbers.
-      return message([1, isNumber ? key(draft) + textKey("n") : key(draft)], [2, operand], [
-        3,
-        type,
-      ]);
+      return message(
+        [1, isNumber ? key(draft) + textKey("n") : key(draft)],
+        [2, operand],
+        [3, type],
+      );
     });
   const bodies: Readonly<Record<string, Variant<Message>[]>> = {
     openKv: [["", () => new TextEncoder().encode('{"supportedVersions":[1,2,3]}')]],

@@ -103,11 +103,11 @@ async function withSystems(
   using network = new DelayedNetwork(roundTripMs);
   await using stack = new AsyncDisposableStack();
   const systems: System[] = [];
-  const all = [["ankylo", "ankylo", shardCount], [oneShard, "ankylo", 1], [
-    "etcd",
-    "etcd",
-    1,
-  ]] as const;
+  const all = [
+    ["ankylo", "ankylo", shardCount],
+    [oneShard, "ankylo", 1],
+    ["etcd", "etcd", 1],
+  ] as const;
   for (const [system, name, shardCount] of all.filter(([, name]) => isInstalled(name))) {
     const directory = `${settings.directory}/network-${systems.length}`;
     const cluster = await startCluster(name, directory, { shardCount, proxyOf: network.proxyOf });

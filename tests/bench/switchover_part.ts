@@ -87,11 +87,10 @@ export async function runSwitchoverPart(settings: RunSettings, samples: Samples)
     const timesSince = (startMs: number) => load.acknowledgedAtMs.filter((atMs) => atMs > startMs);
     const firstMs = performance.now();
     for (
-      const [name, from, to] of [["write pause", east, west], [
-        "write pause, back",
-        west,
-        east,
-      ]] as const
+      const [name, from, to] of [
+        ["write pause", east, west],
+        ["write pause, back", west, east],
+      ] as const
     ) {
       const startMs = performance.now();
       const { exitCode, stdout, stderr } = await cli([

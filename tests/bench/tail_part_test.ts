@@ -52,10 +52,13 @@ Deno.test("the tail has no verdict without etcd or with failures, and ours miss 
 });
 
 Deno.test("tailPlot() draws the median of the runs on a logarithmic axis", () => {
-  const svg = tailPlot({ nodeCount: 1, perSecond: 3_000 }, {
-    ankylo: [runOf(2), runOf(10), runOf(700)],
-    etcd: [runOf(100, { gets: percents.map(() => 1) })],
-  });
+  const svg = tailPlot(
+    { nodeCount: 1, perSecond: 3_000 },
+    {
+      ankylo: [runOf(2), runOf(10), runOf(700)],
+      etcd: [runOf(100, { gets: percents.map(() => 1) })],
+    },
+  );
   const lines = [...svg.matchAll(/points="0,(\d+) [^"]* 372,\1"/g)];
   deepEqual(lines.map(([, y]) => Number(y)), [105, 0, 105, 210]);
   match(svg, />1 ms<.*>10 ms<.*>100 ms<.*>p50<.*>p99\.9</s);

@@ -22,15 +22,18 @@ for (const [name, expected] of Object.entries(percentages)) {
       return Promise.resolve();
     };
     const add = ([key]: Entry) => readCounts.set(key, readCounts.get(key) ?? 0);
-    const driver = new YcsbDriver({
-      get: (key) => read("get", key),
-      scan: ({ start }) => read("scan", start),
-      putMany: (entries) => Promise.resolve(entries.forEach(add)),
-      put: async (entry) => {
-        counts[readCounts.has(entry[0]) ? "update" : "insert"]++;
-        add(await Promise.resolve(entry));
+    const driver = new YcsbDriver(
+      {
+        get: (key) => read("get", key),
+        scan: ({ start }) => read("scan", start),
+        putMany: (entries) => Promise.resolve(entries.forEach(add)),
+        put: async (entry) => {
+          counts[readCounts.has(entry[0]) ? "update" : "insert"]++;
+          add(await Promise.resolve(entry));
+        },
       },
-    }, { recordCount: 1_050, random: new SeededRandom(1) });
+      { recordCount: 1_050, random: new SeededRandom(1) },
+    );
     await Promise.all([driver.load(), driver.load()]);
     equal(readCounts.size, 1_050);
     for (let round = 0; round < 40; round++) {

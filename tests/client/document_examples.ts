@@ -24,11 +24,10 @@ export const documentExamples: Readonly<Record<string, (db: Client) => Promise<v
     const first = await db.set(mug, { name: "Mug", stock: 3, tags: ["a"] }, { ttl: "1h" });
     const { expiresAt } = await db.getEntry(mug) ?? {};
     await db.merge(mug, { price: { net: 4 }, tags: null });
-    await db.patch(mug, [{ op: "add", path: "/tags", value: [] }, {
-      op: "copy",
-      from: "/name",
-      path: "/tags/-",
-    }]);
+    await db.patch(mug, [
+      { op: "add", path: "/tags", value: [] },
+      { op: "copy", from: "/name", path: "/tags/-" },
+    ]);
     equal(await db.add(mug, 0.1, { field: "price.net" }), 4.1);
     deepEqual(
       [await db.min(mug, 2, { field: "stock" }), await db.max(mug, 1, { field: "stock" })],
@@ -76,10 +75,10 @@ export const documentExamples: Readonly<Record<string, (db: Client) => Promise<v
     const older = (at: number) => ({ where: [`at<${at}`], orAbsent: true });
     await Promise.allSettled([2, 3, 1].map((at) => db.set("sensor", { at }, older(at))));
     await rejects(db.atomic().check("sensor", older(3)).delete("sensor").commit(), conflict);
-    deepEqual([await db.delete("sensor", older(4)), await db.delete("sensor", older(4))], [
-      true,
-      false,
-    ]);
+    deepEqual(
+      [await db.delete("sensor", older(4)), await db.delete("sensor", older(4))],
+      [true, false],
+    );
     equal(await db.touch("sensor", "1h", older(4)), false);
     await rejects(db.set("sensor", {}, { orAbsent: true }), { code: "invalid" });
     const upsert = { upsert: true };
@@ -127,10 +126,10 @@ export const documentExamples: Readonly<Record<string, (db: Client) => Promise<v
       return await tx.patch(mug, [{ op: "add", path: "/tags", value: ["a"] }]).getEntry(mug);
     });
     deepEqual(seen, { ...await db.getEntry(mug), version: null });
-    deepEqual([seen?.value, seen?.expiresAt], [
-      { name: "Cup", stock: 2, tags: ["a"] },
-      stored?.expiresAt,
-    ]);
+    deepEqual(
+      [seen?.value, seen?.expiresAt],
+      [{ name: "Cup", stock: 2, tags: ["a"] }, stored?.expiresAt],
+    );
     for (const isRead of [false, true]) {
       let runCount = 0;
       const failing = db.transaction(async (tx) => {
@@ -168,10 +167,10 @@ export const documentExamples: Readonly<Record<string, (db: Client) => Promise<v
     equal(await db.get<number>(key, { at: first }), 1);
     equal((await db.getEntry(key, { at: second }))?.version, second);
     deepEqual(keysOf(await db.list({ prefix: "past/" }, { at: first }).toArray()), [key]);
-    deepEqual([await db.count({ prefix: key }, { at: first }), await db.count({ prefix: key })], [
-      1,
-      0,
-    ]);
+    deepEqual(
+      [await db.count({ prefix: key }, { at: first }), await db.count({ prefix: key })],
+      [1, 0],
+    );
     await rejects(db.revert(key, first, { ifVersion: second }), conflict);
     await db.revert(key, first, { ifVersion: null });
     const history = await db.history(key).toArray();

@@ -175,12 +175,10 @@ Deno.test("a token on one prefix does all ordinary work, hears of cuts, and can 
     const [outside, inside] = await Promise.allSettled([db.set("other", 2), db.set("shop/a", 1)]);
     ok(outside.status === "rejected" && inside.status === "fulfilled");
     const { code, problem } = outside.reason;
-    deepEqual([code, problem.code, problem.key, problem.needs], [
-      "denied",
-      "forbidden",
-      "other",
-      "write",
-    ]);
+    deepEqual(
+      [code, problem.code, problem.key, problem.needs],
+      ["denied", "forbidden", "other", "write"],
+    );
 
     await db.transaction(async (tx) => tx.set("shop/b", await tx.get("shop/a")));
     await db.lock("x", async () => {

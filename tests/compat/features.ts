@@ -61,11 +61,10 @@ export async function writeFeatures(
   await must("PUT kv/~doc/a?ttl=30d", { stock: 5, sale: true, tags: ["x"] });
   await must("PUT kv/~doc/b?ttl=30d", 1);
   await must("PATCH kv/~doc/a", { price: 9.5, sale: null }, "application/merge-patch+json");
-  const steps = [{ op: "test", path: "/stock", value: 5 }, {
-    op: "add",
-    path: "/tags/-",
-    value: "y",
-  }];
+  const steps = [
+    { op: "test", path: "/stock", value: 5 },
+    { op: "add", path: "/tags/-", value: "y" },
+  ];
   await must("PATCH kv/~doc/a", steps, "application/json-patch+json");
   const { versionstamp: unchangedSince } = await must("GET kv?prefix=~seat/");
   await must("POST txn", {

@@ -71,8 +71,10 @@ function environmentOf(objects: Objects): Record<string, string> {
   };
   const env: Record<string, string> = {};
   for (const { name, value, valueFrom } of containerOf(objects).env) {
-    env[name] = value?.replaceAll(/\$\$|\$\((\w+)\)/g, (text: string, other: string) =>
-      text === "$$" ? "$" : env[other] ?? text) ?? fields[valueFrom.fieldRef?.fieldPath] ?? "";
+    env[name] = value?.replaceAll(
+      /\$\$|\$\((\w+)\)/g,
+      (text: string, other: string) => text === "$$" ? "$" : env[other] ?? text,
+    ) ?? fields[valueFrom.fieldRef?.fieldPath] ?? "";
   }
   return env;
 }
@@ -132,9 +134,10 @@ Deno.test("the chart's features reach the settings, probes and other objects", w
     objects["ServiceMonitor/shop-ankylo"].spec.endpoints[0].tlsConfig.serverName,
     "shop-ankylo.prod.svc",
   );
-  deepEqual(objects["NetworkPolicy/shop-ankylo"].spec.ingress[1].ports, [{ port: 4512 }, {
-    port: 2379,
-  }]);
+  deepEqual(objects["NetworkPolicy/shop-ankylo"].spec.ingress[1].ports, [
+    { port: 4512 },
+    { port: 2379 },
+  ]);
   deepEqual(containerOf(objects, "Job/shop-ankylo-restore").args.slice(2), [
     "--from=s3://old/shop",
     "--to=yesterday 18:00",

@@ -41,11 +41,10 @@ Deno.test("the npm packages install and run", { ignore: !isSweep }, async (t) =>
       equal(checked.trim().split("\n").length, assets.length - 1);
       for (const [name, file] of Object.entries(packages)) {
         const manifest = JSON.parse(await sh(`tar -xOf "${file}" package/package.json`));
-        deepEqual([manifest.name, manifest.gitHead, manifest.repository.url], [
-          name,
-          "abc123",
-          "git+https://git.example/owner/ankylo.git",
-        ]);
+        deepEqual(
+          [manifest.name, manifest.gitHead, manifest.repository.url],
+          [name, "abc123", "git+https://git.example/owner/ankylo.git"],
+        );
       }
     });
     await t.step("from the tarball", async (t) => {

@@ -44,8 +44,10 @@ trial(
 );
 
 trial("point-in-time recovery, in place and into a new directory", ["bash"], async ({ folder }) => {
-  const serve = (flags: string, event: string): string =>
-    `ankylo serve ${flags} > ${event}.log 2>&1 & NODE=$!
+  const serve = (
+    flags: string,
+    event: string,
+  ): string => `ankylo serve ${flags} > ${event}.log 2>&1 & NODE=$!
     until grep -qsE '^${event}|"${event}"' ${event}.log || ! kill -0 $NODE; do sleep 1; done\n`;
   const readAndStop = "ankylo get user/1; echo; kill $NODE; wait $NODE\n";
   const [undo, find] = blocksOf("backup.md", "Undo a mistake");

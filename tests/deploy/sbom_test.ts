@@ -66,9 +66,8 @@ Deno.test("billOfMaterials() requires the packages that the source imports, and 
     ) => specifier);
   const imported = new Set([...mapped, ...source.match(/(?<=")npm:.[^@"]*@[^/"]+/g) ?? []]);
   for (const specifier of new Set([...imported, ...Object.keys(lock.specifiers)])) {
-    const { scope } = bill.components.find((one) =>
-      `npm:${one.name}@${one.version}` === specifier
-    ) ?? {};
+    const { scope } =
+      bill.components.find((one) => `npm:${one.name}@${one.version}` === specifier) ?? {};
     equal(scope === "required", imported.has(specifier), specifier);
   }
   deepEqual(

@@ -80,14 +80,17 @@ function commandBlocks(command: Command, path: string, common: readonly Option[]
     `### ${path}`,
     `${description[0].toUpperCase()}${description.slice(1).replace(/\.?$/, ".")}`,
     `Usage: ${code(help.commandUsage(command))}`,
-    table(["Argument or option", "Description"], [
-      ...help.visibleArguments(command).map((
-        one,
-      ) => [code(one.name()), prose(help.argumentDescription(one))]),
-      ...options.filter((one) => !shared.includes(one)).map((
-        one,
-      ) => [code(one.flags), prose(help.optionDescription(one))]),
-    ]),
+    table(
+      ["Argument or option", "Description"],
+      [
+        ...help.visibleArguments(command).map((
+          one,
+        ) => [code(one.name()), prose(help.argumentDescription(one))]),
+        ...options.filter((one) => !shared.includes(one)).map((
+          one,
+        ) => [code(one.flags), prose(help.optionDescription(one))]),
+      ],
+    ),
     shared.length === 0 ? "" : `Also accepts ${shared.map(({ long }) => code(long)).join(", ")}.`,
     isServe ? "Every [setting](settings.md) is a flag of this command." : "",
     extra && `\`\`\`text\n${extra}\n\`\`\``,

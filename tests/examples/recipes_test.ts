@@ -186,9 +186,12 @@ async function checkCancellation({ recipes, db, callers }: Setup): Promise<void>
       recipes.cancelOrder(caller, id),
       at > 0 && db.queue("payments").take({ lease: "1h" }),
     ]);
-    deepEqual([isCancelled, await db.get(`order/${id}`)], [!taken, {
-      state: taken ? "placed" : "cancelled",
-    }]);
+    deepEqual(
+      [isCancelled, await db.get(`order/${id}`)],
+      [!taken, {
+        state: taken ? "placed" : "cancelled",
+      }],
+    );
   }
 }
 

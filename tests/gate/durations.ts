@@ -41,9 +41,8 @@ export function measuredDurations(
   const durations = new Map<string, Duration>();
   const tests = results.filter(({ isStep, outcome }) => !isStep && outcome !== "ignored");
   for (const { path, name, seconds } of tests) {
-    const { drawnCount = 1, sweepCount = 1, totalCount = 1 } = samples.find((sample) =>
-      sample.path === path && sample.name === name
-    ) ?? {};
+    const { drawnCount = 1, sweepCount = 1, totalCount = 1 } =
+      samples.find((sample) => sample.path === path && sample.name === name) ?? {};
     const { long = 0, sweep = 0, whole = 0 } = durations.get(path) ?? {};
     const caseSeconds = seconds / Math.max(1, drawnCount);
     durations.set(path, {

@@ -44,7 +44,7 @@ export const raceBugs: readonly PlantedBug[] = [
     ...race("queue record sweep"),
     name: "job race: the record of a new job is swept",
     file: "server/queues/removal.ts",
-    find: 'checks: [{ key, version }],\n      mutations: [{ op: "delete", key }],',
-    replace: 'checks: [],\n      mutations: [{ op: "delete", key }],',
+    find: 'checks: [{ key, version }],\n        mutations: [{ op: "delete", key }],',
+    replace: 'checks: [],\n        mutations: [{ op: "delete", key }],',
   },
 ];

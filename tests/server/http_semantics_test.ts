@@ -171,9 +171,11 @@ Deno.test("the KV Connect endpoint stays below the path of a proxy", async () =>
   const h = harness();
   for (const path of ["/", "/db/shop", "/db/shop/"]) {
     for (const [version, prefix] of [[3, ""], [3, "/kv/"], [3, "//a"], [1, "/kv"]] as const) {
-      const response = await h.post(path, { supportedVersions: [version] }, {
-        "x-forwarded-prefix": prefix,
-      });
+      const response = await h.post(
+        path,
+        { supportedVersions: [version] },
+        { "x-forwarded-prefix": prefix },
+      );
       const opened = `http://127.0.0.1/kv${path}`;
       const { endpoints: [{ url }] } = await response.json();
       equal(new URL(url, opened).href, `${opened.replace(/\/$/, "")}/v2`);

@@ -362,11 +362,10 @@ Deno.test("Engine.statistics() counts memtables, levels and indexes", async () =
   ok(before.memtableBytes > 0);
   await engine.flush();
   const behind = engine.statistics();
-  deepEqual([behind.memtableEntryCount, behind.frozenMemtableBytes, behind.durableIndex], [
-    0,
-    0,
-    1,
-  ]);
+  deepEqual(
+    [behind.memtableEntryCount, behind.frozenMemtableBytes, behind.durableIndex],
+    [0, 0, 1],
+  );
   const [level0] = behind.levels;
   deepEqual([level0.tableCount, level0.entryCount, level0.tombstoneCount], [1, 2, 1]);
   equal(behind.flushedBytes, level0.sizeBytes);

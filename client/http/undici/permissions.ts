@@ -30,13 +30,16 @@ export function hideForbiddenVariables(): void {
   if (hidden.length === 0) return;
   const { env } = process;
   // The real object cannot be the target: a proxy inspects its target's property after each read.
-  process.env = new Proxy({}, {
-    get: (_, name) => hidden.includes(name) ? undefined : Reflect.get(env, name),
-    set: (_, name, value) => Reflect.set(env, name, value),
-    has: (_, name) => Reflect.has(env, name),
-    ownKeys: () => Reflect.ownKeys(env),
-    deleteProperty: (_, name) => Reflect.deleteProperty(env, name),
-    defineProperty: (_, name, property) => Reflect.defineProperty(env, name, property),
-    getOwnPropertyDescriptor: (_, name) => Reflect.getOwnPropertyDescriptor(env, name),
-  });
+  process.env = new Proxy(
+    {},
+    {
+      get: (_, name) => hidden.includes(name) ? undefined : Reflect.get(env, name),
+      set: (_, name, value) => Reflect.set(env, name, value),
+      has: (_, name) => Reflect.has(env, name),
+      ownKeys: () => Reflect.ownKeys(env),
+      deleteProperty: (_, name) => Reflect.deleteProperty(env, name),
+      defineProperty: (_, name, property) => Reflect.defineProperty(env, name, property),
+      getOwnPropertyDescriptor: (_, name) => Reflect.getOwnPropertyDescriptor(env, name),
+    },
+  );
 }

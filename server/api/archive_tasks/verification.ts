@@ -207,11 +207,10 @@ async function placeGaps(
   const placed: PlacedGap[] = [];
   const starts = new Map<string, number>();
   for (const gap of gaps) {
-    const { folder = gap.folder, logEnd = 0 } = inventory.findLast(({ history }) =>
-      history.some(({ folder, through }) =>
-        folder === gap.folder && gap.from < through
-      )
-    ) ?? {};
+    const { folder = gap.folder, logEnd = 0 } =
+      inventory.findLast(({ history }) =>
+        history.some(({ folder, through }) => folder === gap.folder && gap.from < through)
+      ) ?? {};
     const heir = timelineOf(folder);
     if (!starts.has(heir)) {
       const keepMs = (await ifReadable(readArchivedPolicy(store, heir)))?.keepMs ?? Infinity;

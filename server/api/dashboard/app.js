@@ -58,15 +58,16 @@ function Rail({ current, names, overview }) {
   const [isExpanded, setExpanded] = useState(false);
   const marks = { overview: overview?.problems[0]?.severity };
   const own = overview?.nodes.find(({ name }) => name === overview.node);
-  const show = (name) =>
-    htm`<a href=${`#/${name}`} aria-current=${name === current ? "page" : undefined}
+  const show = (
+    name,
+  ) => htm`<a href=${`#/${name}`} aria-current=${name === current ? "page" : undefined}
       class=${mainPlaces.includes(name) ? "" : "secondary"} onClick=${() => setExpanded(false)}>
       <${Icon} name=${name} />${titleOf(name)}
       ${
-      marks[name] && htm`<i class=${`dot mark ${marks[name]}`}>
+        marks[name] && htm`<i class=${`dot mark ${marks[name]}`}>
         <span class="hidden">needs attention</span>
       </i>`
-    }
+      }
     </a>`;
   return htm`<aside class=${`rail ${isExpanded ? "expanded" : ""}`}>
     <a class="brand" href="#/overview">
@@ -100,21 +101,21 @@ function Top({ who, overview, time, problem, open }) {
       <${Icon} name="search" /><span>Find a key or node …</span><kbd>Ctrl K</kbd>
     </button>
     ${
-    overview && htm`
+      overview && htm`
       <b class="narrow">Ankylo</b>
       <span class="fresh" role="status">
         <i class=${`dot ${problem ? "away" : ""}`} />${freshness} from ${overview.node}
       </span>
       ${
-      (overview.standby || !maySome(who, "write")) && htm`<b
+        (overview.standby || !maySome(who, "write")) && htm`<b
         class="read-only small">read only</b>`
-    }`
-  }
+      }`
+    }
     ${
-    who && who.source !== "open" && htm`
+      who && who.source !== "open" && htm`
       <span class="who wide soft small" title=${rightsInWords(who)}>${who.name}</span>
       <button class="bare" onClick=${logOut}>Log out</button>`
-  }
+    }
     <button class="bare" onClick=${changeTheme} aria-label="Toggle theme">
       <${Icon} name="theme" />
     </button>
@@ -129,12 +130,13 @@ function Silence({ overview, time }) {
       <b>${overview.node} is unreachable.</b> Last updated at ${clock(time)}, ${ago(time)}.
     </span>
     ${
-    others.length > 0 && htm`<span>Open this page on ${
-      others.slice(0, 4).map(({ name, url }) =>
-        htm`<a href=${`${url}/${location.hash}`}>${name}</a> `
-      )
-    }</span>`
-  }
+      others.length > 0 &&
+      htm`<span>Open this page on ${
+        others.slice(0, 4).map(({ name, url }) =>
+          htm`<a href=${`${url}/${location.hash}`}>${name}</a> `
+        )
+      }</span>`
+    }
   </div>`;
 }
 
@@ -225,29 +227,29 @@ function App() {
       <${Warnings} />
       ${isLocked && htm`<${TokenForm} complaint=${complaint} refresh=${asked.refresh} />`}
       ${
-    trouble?.status === 429
-      ? htm`<p class="notice">${trouble.message}. Retrying …</p>`
-      : overview
-      ? trouble && problem && htm`<${Silence} overview=${overview} time=${time} />`
-      : trouble && htm`<p class="nothing">The node is unreachable. Retrying …</p>`
-  }
+        trouble?.status === 429
+          ? htm`<p class="notice">${trouble.message}. Retrying …</p>`
+          : overview
+          ? trouble && problem && htm`<${Silence} overview=${overview} time=${time} />`
+          : trouble && htm`<p class="nothing">The node is unreachable. Retrying …</p>`
+      }
       ${
-    overview && isAllowed
-      ? htm`<${places[place.name]}
+        overview && isAllowed
+          ? htm`<${places[place.name]}
         place=${place} who=${who} isAdmin=${isAdmin} overview=${overview} say=${setToast} />`
-      : !isLocked && htm`<h1 class="hidden">${titleOf(place.name)}</h1>`
-  }
+          : !isLocked && htm`<h1 class="hidden">${titleOf(place.name)}</h1>`
+      }
       ${
-    !isAllowed && htm`<p class="nothing">
+        !isAllowed && htm`<p class="nothing">
         This page requires admin permission on all keys. The token has ${rightsInWords(who)}.
       </p>`
-  }
+      }
     </main>
     ${
-    dialog === "palette" && htm`
+      dialog === "palette" && htm`
       <${Palette} who=${who} names=${names} nodes=${overview?.nodes ?? []} close=${close}
         changeTheme=${changeTheme} />`
-  }
+    }
     ${dialog === "help" && htm`<${Help} close=${close} />`}
     ${toast && htm`<${Toast} toast=${toast} close=${() => setToast(null)} />`}
   </div>`;

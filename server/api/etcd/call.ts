@@ -265,10 +265,10 @@ export function answerProblem(exchange: Exchange, problem: ProblemBody): Respons
 
 /** Returns the headers or trailers that report a failure. */
 export function statusFields([code, text]: Status, detail: string): HeaderList {
-  const fields: HeaderList = [["grpc-status", String(code)], [
-    "grpc-message",
-    percentEncoded(text),
-  ]];
+  const fields: HeaderList = [
+    ["grpc-status", String(code)],
+    ["grpc-message", percentEncoded(text)],
+  ];
   // etcd's text may not name the cause, such as the key that is forbidden or the quota that is exceeded.
   if (text !== detail) fields.push(["ankylo-detail", percentEncoded(detail)]);
   return fields;

@@ -135,9 +135,11 @@ export class Candidacy {
       onTimeout(reason) {
         if (reason === "closing") fail(new RequestError("stopping", "The server is stopping"));
         else if (reason === "revoked") fail(tokenEnded());
-        else {fail(
+        else {
+          fail(
             statusError("request_timeout", [Grpc.deadlineExceeded, "context deadline exceeded"]),
-          );}
+          );
+        }
       },
     };
     timeouts.add(limit, caller);

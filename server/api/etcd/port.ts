@@ -20,10 +20,10 @@ import { EtcdListener, type ListenerOptions } from "./listener.ts";
 import { etcdHandler } from "./service.ts";
 
 const catchUpMs = 2_000;
-const loopbackOfWildcard: ReadonlyMap<string, string> = new Map([["0.0.0.0", "127.0.0.1"], [
-  "::",
-  "::1",
-]]);
+const loopbackOfWildcard: ReadonlyMap<string, string> = new Map([
+  ["0.0.0.0", "127.0.0.1"],
+  ["::", "::1"],
+]);
 
 /** A bound port. Its clients wait until it is open and the node has caught up. */
 export interface EtcdPort {

@@ -78,11 +78,14 @@ export class ServedStream {
       if (bytes.length > 0) this.#input?.enqueue(bytes);
       else if (stream.isInputOver) this.#input?.close();
     };
-    return new ReadableStream({
-      start: (controller) => void (this.#input = controller),
-      pull,
-      cancel: () => this.#input = stream.onInput = undefined,
-    }, { highWaterMark: 0 });
+    return new ReadableStream(
+      {
+        start: (controller) => void (this.#input = controller),
+        pull,
+        cancel: () => this.#input = stream.onInput = undefined,
+      },
+      { highWaterMark: 0 },
+    );
   }
 
   #respond(response: Response): void {

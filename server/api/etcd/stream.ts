@@ -96,13 +96,16 @@ export class MessageStream {
     timeouts.add(this.#limit, caller);
     if (request.signal.aborted) this.#end();
     this.run(this.#receiveAll(name, receive).then(onInputEnd));
-    const body = new ReadableStream<Uint8Array>({
-      pull: (controller) => this.#pull(controller),
-      cancel: () => {
-        this.#isCancelled = true;
-        this.#end();
+    const body = new ReadableStream<Uint8Array>(
+      {
+        pull: (controller) => this.#pull(controller),
+        cancel: () => {
+          this.#isCancelled = true;
+          this.#end();
+        },
       },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
     const response = exchange.answer(200, contentType, body);
     response.headers.append("x-accel-buffering", "no");
     return response;

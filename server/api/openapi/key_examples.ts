@@ -95,11 +95,10 @@ export const keyExamples: Examples = {
     url: "/v1/txn",
     body: {
       checks: [{ key: "city/vienna", versionstamp: null }],
-      mutations: [{ op: "set", key: "city/vienna", value: { country: "AT" } }, {
-        op: "add",
-        key: "cities",
-        value: 1,
-      }],
+      mutations: [
+        { op: "set", key: "city/vienna", value: { country: "AT" } },
+        { op: "add", key: "cities", value: 1 },
+      ],
     },
     response: { ok: true, versionstamp: "0006639c0fb0a6280000", reads: [], results: [1] },
   },
@@ -107,11 +106,10 @@ export const keyExamples: Examples = {
   runBatch: {
     url: "/v1/batch",
     body: {
-      operations: [{ op: "get", key: "city/vienna" }, {
-        op: "set",
-        key: "log/2026-11-01/a",
-        value: "started",
-      }],
+      operations: [
+        { op: "get", key: "city/vienna" },
+        { op: "set", key: "log/2026-11-01/a", value: "started" },
+      ],
     },
     response: {
       results: [{ status: 200, ...entry }, { status: 200, versionstamp: "0006639c0fb0da540000" }],

@@ -254,9 +254,10 @@ export class Archives {
   async recordDeletion(reason: string): Promise<void> {
     const { control, clock, identity } = this.#config;
     const event = { ...eventOf("backups_deleted", reason), node: identity.nodeName };
-    await control.propose({ kind: "event", event }, {
-      deadlineMs: clock.monotonicMs() + proposalMsMax,
-    });
+    await control.propose(
+      { kind: "event", event },
+      { deadlineMs: clock.monotonicMs() + proposalMsMax },
+    );
   }
 
   /** Resolves once each of `targets` has an archiver, or at the deadline. */

@@ -66,10 +66,10 @@ async function differenceIn(
   const local = new StateSum();
   const { replica, placed, clock, target: owner } = context;
   for (let from = after; from < segment.to;) {
-    const part = await readLog({ replica, placed, clock, owner }, {
-      after: from,
-      through: segment.to,
-    });
+    const part = await readLog(
+      { replica, placed, clock, owner },
+      { after: from, through: segment.to },
+    );
     if (part === undefined) {
       return `has commits after ${timeOf(from)} that VACUUM has already removed here`;
     }

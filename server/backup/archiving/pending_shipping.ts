@@ -151,10 +151,10 @@ export class PendingShipping {
     const { segments } = await listLogAfter({ ...context, store }, from);
     const awaitClosed = (version: number): Promise<void> =>
       unlessAborted(this.#stopping.signal, () => context.awaitClosed(version));
-    const endOrDifference = await compareLog({ ...context, store, awaitClosed }, {
-      segments,
-      from,
-    });
+    const endOrDifference = await compareLog(
+      { ...context, store, awaitClosed },
+      { segments, from },
+    );
     this.#hasDiverged = typeof endOrDifference !== "number";
     this.#base = typeof endOrDifference === "number" ? endOrDifference : from;
     const currentVersion = await unlessAborted(this.#stopping.signal, context.currentVersion);

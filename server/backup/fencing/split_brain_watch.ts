@@ -103,10 +103,9 @@ export class SplitBrainWatch {
     const records: ListedTimeline[] = [];
     for (const name of await timelineNames(this.#store)) {
       // A record that cannot be read has only its name.
-      const record = this.#records.find((one) =>
-        one.name === name && one.clusterId !== undefined
-      ) ??
-        await getTimelineRecord(this.#store, name);
+      const record =
+        this.#records.find((one) => one.name === name && one.clusterId !== undefined) ??
+          await getTimelineRecord(this.#store, name);
       if (record !== undefined) records.push(record);
     }
     this.#records = records.sort((left, right) => startOf(right) - startOf(left));

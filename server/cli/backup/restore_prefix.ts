@@ -350,7 +350,7 @@ async function showDifferences(
         );
       } else if (
         rows.push([changeTexts[kind], shownKey({ keyBase64 }), then ?? "", now ?? ""]) ===
-          shownCountMax
+        shownCountMax
       ) break;
     }
   });

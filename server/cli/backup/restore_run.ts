@@ -69,11 +69,11 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
       nowMicros: Date.now() * 1_000,
       withoutTokens: options.withTokens === true ? undefined : "--with-tokens was not given",
     });
-    return await restoreInto(io, { ...options, dataDir, configuration }, {
-      archive,
-      moment,
-      recordStore: opened.withLaterMetadata,
-    });
+    return await restoreInto(
+      io,
+      { ...options, dataDir, configuration },
+      { archive, moment, recordStore: opened.withLaterMetadata },
+    );
   }
   // A path counts on this machine, and parameters of a bucket on the nodes too.
   const from = options.from?.startsWith("s3:") === true ? options.from : archive.url;

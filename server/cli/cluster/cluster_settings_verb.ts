@@ -164,14 +164,22 @@ async function show(io: CliIo, options: ServerVerbOptions): Promise<void> {
   const { splitSizeBytes, splitSizeIsDefault } = settings;
   const splitSize = shown(splitSizeBytes, sizeText) +
     (splitSizeIsDefault ? " (default for this cluster's size)" : "");
-  await printTable(io, ["name", "value", "source"], [
-    ["--auto-replace-after", shown(autoReplaceAfterMs, durationText), origin(!autoReplaceAfterMs)],
-    ["--split-size", splitSize, origin(splitSizeIsDefault)],
-    ["--split-writes", shown(splitWritesPerSecond, String), origin(!splitWritesPerSecond)],
-    ["--leader-layout", String(leaderLayout), origin(leaderLayout === "auto")],
-    ...expectedLayout ? [["expected layout", layoutText(expectedLayout), origin(false)]] : [],
-    ...(settings.values ?? []).map((one) => [flagOf(one), one.text, one.origin]),
-  ]);
+  await printTable(
+    io,
+    ["name", "value", "source"],
+    [
+      [
+        "--auto-replace-after",
+        shown(autoReplaceAfterMs, durationText),
+        origin(!autoReplaceAfterMs),
+      ],
+      ["--split-size", splitSize, origin(splitSizeIsDefault)],
+      ["--split-writes", shown(splitWritesPerSecond, String), origin(!splitWritesPerSecond)],
+      ["--leader-layout", String(leaderLayout), origin(leaderLayout === "auto")],
+      ...expectedLayout ? [["expected layout", layoutText(expectedLayout), origin(false)]] : [],
+      ...(settings.values ?? []).map((one) => [flagOf(one), one.text, one.origin]),
+    ],
+  );
 }
 
 function layoutText(

@@ -182,11 +182,11 @@ function argumentsOf(setting: Setting): string[] {
     return source.startsWith("flag") ? [flagOf(field), `"\${${environmentNameOf(field)}:?}"`] : [];
   }
   const given = formatValue(field, value);
-  const text = isPath(setting)
-    ? resolve(given)
-    : field.shape === "URL"
-    ? given.replaceAll(/(?<=(?:^|,)file:)(?!\/)/g, () =>
-      `//${encodeURI(resolve()).replaceAll(/[?#]/g, encodeURIComponent)}/`)
+  const text = isPath(setting) ? resolve(given) : field.shape === "URL"
+    ? given.replaceAll(
+      /(?<=(?:^|,)file:)(?!\/)/g,
+      () => `//${encodeURI(resolve()).replaceAll(/[?#]/g, encodeURIComponent)}/`,
+    )
     : given;
   if (text === given && !/^(flag|environment)/.test(source)) return [];
   return [flagOf(field), quoted(text)];

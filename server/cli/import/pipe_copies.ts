@@ -41,13 +41,18 @@ class PipeCopy {
   stream(): Bytes {
     const kept = this.#spool.chunks();
     let position = 0;
-    return new ReadableStream<Uint8Array>({
-      pull: async (controller) => {
-        if (position === this.#chunkCount && !this.#isEnded) await (this.#reading ??= this.#read());
-        if (position++ === this.#chunkCount) controller.close();
-        else controller.enqueue(kept.next().value);
+    return new ReadableStream<Uint8Array>(
+      {
+        pull: async (controller) => {
+          if (position === this.#chunkCount && !this.#isEnded) {
+            await (this.#reading ??= this.#read());
+          }
+          if (position++ === this.#chunkCount) controller.close();
+          else controller.enqueue(kept.next().value);
+        },
       },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 
   async close(): Promise<void> {

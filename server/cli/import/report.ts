@@ -51,9 +51,11 @@ export class ImportReport {
     const label = shorten(typeof key === "string" ? key : keyLabel(key), 100);
     const text = shorten(reason, 600);
     if (line === undefined) this.#failures.push(`${this.where}key ${label}: ${text}`);
-    else {this.#failures.push(
+    else {
+      this.#failures.push(
         `${this.where}line ${line}: ${text}${label === "" ? "" : ` (key ${label})`}`,
-      );}
+      );
+    }
   }
 
   /** Returns the failures and explanations since the last call, for stderr. */

@@ -104,8 +104,8 @@ export async function printValue(
     // A serialized Deno KV value is unreadable on a terminal. A pipe always gets the stored bytes.
     const isDecoded = io.isOutputTerminal &&
       valueForm(
-          response.headers.get(storedTypeHeader) ?? response.headers.get("content-type") ?? "",
-        ) === "v8";
+        response.headers.get(storedTypeHeader) ?? response.headers.get("content-type") ?? "",
+      ) === "v8";
     const json = isDecoded ? jsonOfV8(bytes) : undefined;
     return await io.write(json === undefined ? bytes : `${visible(json)}\n`);
   }

@@ -164,10 +164,14 @@ async function runExplain(
   // A node without a planner tells no estimates.
   const { plan, estimated = "", cost = "", rivals = [], ...figures } = answer;
   const { examined, matched, partitions, statistics, advice } = figures;
-  await printTable(io, ["plan", "estimated", "cost", "examined", "matched"], [
-    [plan, estimated, cost, examined, matched].map(String),
-    ...rivals.map((rival) => [`or ${rival.plan}`, `${rival.estimated}`, `${rival.cost}`, "", ""]),
-  ]);
+  await printTable(
+    io,
+    ["plan", "estimated", "cost", "examined", "matched"],
+    [
+      [plan, estimated, cost, examined, matched].map(String),
+      ...rivals.map((rival) => [`or ${rival.plan}`, `${rival.estimated}`, `${rival.cost}`, "", ""]),
+    ],
+  );
   const lines = [
     partitions && `partitions: ${partitions.read} of ${partitions.of} read`,
     statistics &&

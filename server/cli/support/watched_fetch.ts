@@ -63,18 +63,21 @@ export function watchedFetch(
     ending.signal.addEventListener("abort", () => reader.cancel().catch(() => {}));
     const isStream = response.ok && acceptsStream(init.headers);
     let mayPause = isStream;
-    const body = new ReadableStream<Uint8Array>({
-      async pull(controller) {
-        const { done, value } = await watched(reader.read(), mayPause ? Infinity : bodyGapMsMax);
-        // A cancelled body must not pass for a complete one.
-        ending.signal.throwIfAborted();
-        if (done) return controller.close();
-        mayPause = isStream && value.at(-1) === newline;
-        controller.enqueue(value);
+    const body = new ReadableStream<Uint8Array>(
+      {
+        async pull(controller) {
+          const { done, value } = await watched(reader.read(), mayPause ? Infinity : bodyGapMsMax);
+          // A cancelled body must not pass for a complete one.
+          ending.signal.throwIfAborted();
+          if (done) return controller.close();
+          mayPause = isStream && value.at(-1) === newline;
+          controller.enqueue(value);
+        },
+        cancel: (reason) => reader.cancel(reason),
+        // Without reading ahead, a slow consumer is not mistaken for a silent node.
       },
-      cancel: (reason) => reader.cancel(reason),
-      // Without reading ahead, a slow consumer is not mistaken for a silent node.
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
     return new Response(body, response);
   };
 }

@@ -35,8 +35,8 @@ export function keepalivedFile(
 # so they need no access to its files.`;
   return `\
 # Assigns ${options.address} to the host of ${own.name} while it leads. The node must listen on 0.0.0.0:${own.port}.${
-    isSecure ? trust : ""
-  }
+  isSecure ? trust : ""
+}
 ${renewal}
 
 global_defs {
@@ -91,11 +91,10 @@ ${linesOf(targets.filter((target) => target !== own), ({ host }) => `    ${host}
 export function dnsFile(shape: ClusterShape): string {
   const targets = machinesOf(shape);
   const flags = shape.caPath === undefined ? [] : ["--cacert", shape.caPath];
-  const check = probeCommand({ ...targets[0], host: "%%ITEM%%" }, {
-    path: "/leader",
-    seconds: 1.9,
-    flags,
-  });
+  const check = probeCommand(
+    { ...targets[0], host: "%%ITEM%%" },
+    { path: "/leader", seconds: 1.9, flags },
+  );
   return `\
 # Resolves to the leader, or to all data nodes while there is none. Add to the zone file:
 #
@@ -131,8 +130,7 @@ ${linesOf(targets, ({ name, host }) => `      ${name} => ${host}`)}
 export function prometheusFile(shape: ClusterShape): string {
   const { caPath } = shape;
   const authority = caPath === undefined ? "" : `\n    tls_config: { ca_file: ${quoted(caPath)} }`;
-  const targets = linesOf(shape.members.map(targetOf), ({ scheme, host, port, role, zone }) =>
-    `\
+  const targets = linesOf(shape.members.map(targetOf), ({ scheme, host, port, role, zone }) => `\
       - targets: ["${host}:${port}"]
         labels: { __scheme__: ${scheme}, role: ${role}, zone: ${quoted(zone)} }`);
   return `\

@@ -108,12 +108,12 @@ backend nodes
 ${combinedCheck("nodes", checked)}
   acl is_empty nbsrv(nodes) eq 0
 ${
-    forEach((name) =>
-      `use-server ${name} if ${
-        hasOneLeader ? `{ srv_is_up(leader/${name}) }${ifPrimary(name)} or ` : ""
-      }is_empty`
-    )
-  }
+  forEach((name) =>
+    `use-server ${name} if ${
+      hasOneLeader ? `{ srv_is_up(leader/${name}) }${ifPrimary(name)} or ` : ""
+    }is_empty`
+  )
+}
 ${servers}
 
 ${checkTargetSection(listen)}

@@ -40,14 +40,17 @@ export class CommandContext implements UndoContext {
     const own = opened.own ?? (await archiveOf(io, options)).past;
     this.#folder = await Deno.makeTempDir({ prefix: "ankylo_undo_" });
     const { openArchivedHistory } = await import("./archived_history.ts");
-    return await openArchivedHistory({ ...opened, own }, {
-      store: opened.store,
-      folder: `${own}/`,
-      disk: diskOf(io, options),
-      clock: this.clock,
-      scratchDirectory: `${this.#folder}/segments`,
-      onProgress: ({ readBytes, totalBytes }) => this.progress("bytes", readBytes, totalBytes),
-    });
+    return await openArchivedHistory(
+      { ...opened, own },
+      {
+        store: opened.store,
+        folder: `${own}/`,
+        disk: diskOf(io, options),
+        clock: this.clock,
+        scratchDirectory: `${this.#folder}/segments`,
+        onProgress: ({ readBytes, totalBytes }) => this.progress("bytes", readBytes, totalBytes),
+      },
+    );
   }
 
   warn(text: string): void {

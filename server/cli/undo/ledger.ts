@@ -123,11 +123,13 @@ export class Ledger {
     });
     const role = causes.some((one) => one.role === "selected") ? "selected" : causes[0].role;
     if (op === "drop") this.#drops.push({ prefix: key, version, role, value: undefined });
-    else {this.#insert(
+    else {
+      this.#insert(
         key,
         { version, role, ...origins && { time: timeOf(writes[0]), causes } },
         value,
-      );}
+      );
+    }
   }
 
   /** Adds a write that has lost a conflict at its `version`. If it `isPartial`, the value has only the lost fields. */

@@ -129,9 +129,11 @@ async function addMember(
   const kind = isThread(who) ? "thread" : "join";
   const lostIds = oldIds.length > 1 ? oldIds.filter((id) => id !== replacedId) : undefined;
   const arrival = { who: { ...who, role }, goneIds, protocol: asked.protocolVersion };
-  const outcome = await proposeMeta(parts, { kind, ...arrival, replacedId, lostIds }, {
-    deadlineMs,
-  });
+  const outcome = await proposeMeta(
+    parts,
+    { kind, ...arrival, replacedId, lostIds },
+    { deadlineMs },
+  );
   if (!outcome.isDone) throw new PeerCallError("refused", outcome.reason);
   const member = memberOfId(machine.state, outcome.nodeId ?? 0);
   if (member === undefined) throw new PeerCallError("refused", `${who.name} was removed`);

@@ -357,33 +357,36 @@ export class RequestMemory implements Disposable {
       timeouts.remove(reading);
       ofTenant.resize(0);
     };
-    return new ReadableStream({
-      start(controller): void {
-        reading = {
-          kind: "answer",
-          get endsAtMs(): number {
-            const isInTheWay = responses.hasWaiters &&
-              !responses.reserved.hasRoom(tenant, sizeBytes);
-            return readAtMs + Math.min(config.streamIdleMs, isInTheWay ? stalledMs : Infinity);
-          },
-          onTimeout(): void {
-            end();
-            controller.error(new Error("Timed out waiting for the client to read"));
-          },
-        };
-        timeouts.add(reading);
+    return new ReadableStream(
+      {
+        start(controller): void {
+          reading = {
+            kind: "answer",
+            get endsAtMs(): number {
+              const isInTheWay = responses.hasWaiters &&
+                !responses.reserved.hasRoom(tenant, sizeBytes);
+              return readAtMs + Math.min(config.streamIdleMs, isInTheWay ? stalledMs : Infinity);
+            },
+            onTimeout(): void {
+              end();
+              controller.error(new Error("Timed out waiting for the client to read"));
+            },
+          };
+          timeouts.add(reading);
+        },
+        pull(controller): void {
+          readAtMs = clock.monotonicMs();
+          // An iterator may return its last piece, because the runtime asks for no more than a declared length.
+          const { done, value } = pieces.next();
+          if (value !== undefined) controller.enqueue(value);
+          if (done !== true) return countBuffer(value.length);
+          end();
+          controller.close();
+        },
+        cancel: end,
       },
-      pull(controller): void {
-        readAtMs = clock.monotonicMs();
-        // An iterator may return its last piece, because the runtime asks for no more than a declared length.
-        const { done, value } = pieces.next();
-        if (value !== undefined) controller.enqueue(value);
-        if (done !== true) return countBuffer(value.length);
-        end();
-        controller.close();
-      },
-      cancel: end,
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 
   #unsentBytes({ pool }: Reservation, sizeBytes: number): number {

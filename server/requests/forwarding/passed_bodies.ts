@@ -127,22 +127,25 @@ export class PassedBodies {
       },
     };
     let controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>;
-    return new ReadableStream({
-      start: (given) => {
-        controller = given;
-        timeouts.add(limited, caller);
+    return new ReadableStream(
+      {
+        start: (given) => {
+          controller = given;
+          timeouts.add(limited, caller);
+        },
+        pull: async () => {
+          const question = encodeQuestion(id, ++number);
+          const answer = await this.#read(sender, question, () => hasEnded).catch(() => undefined);
+          if (hasEnded) return;
+          if (answer?.[0] === pieceState) return controller.enqueue(answer.subarray(1));
+          end();
+          if (answer?.[0] === endState) controller.close();
+          else controller.error(new RequestError("overloaded", "The body was interrupted"));
+        },
+        cancel: end,
       },
-      pull: async () => {
-        const question = encodeQuestion(id, ++number);
-        const answer = await this.#read(sender, question, () => hasEnded).catch(() => undefined);
-        if (hasEnded) return;
-        if (answer?.[0] === pieceState) return controller.enqueue(answer.subarray(1));
-        end();
-        if (answer?.[0] === endState) controller.close();
-        else controller.error(new RequestError("overloaded", "The body was interrupted"));
-      },
-      cancel: end,
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 
   /** Asks for a piece until it is there: a watch may be quiet for long. */

@@ -177,13 +177,16 @@ export class LeaseKeeper {
     const mutations = [
       onLease({ action, lease, token, ttlMs, tenant, ...mark.version >= 20 && { limit } }),
     ];
-    const result = await database.run({ kind: "transaction", checks: [], mutations, reads: [] }, {
-      deadlineMs,
-      request: {
-        id: Uint8Array.fromHex(request.id),
-        fingerprint: Uint8Array.fromHex(request.fingerprint),
+    const result = await database.run(
+      { kind: "transaction", checks: [], mutations, reads: [] },
+      {
+        deadlineMs,
+        request: {
+          id: Uint8Array.fromHex(request.id),
+          fingerprint: Uint8Array.fromHex(request.fingerprint),
+        },
       },
-    });
+    );
     if (result.outcome === "refused") {
       const { reason } = result;
       const isFull = reason === "too_many_leases" || reason === "share_exceeded";

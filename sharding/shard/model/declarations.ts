@@ -357,10 +357,13 @@ export function withDeclaration(
       );
       const rest = withoutIndexes(catalog, failed, version);
       const unbuilt = { arrayFields: 0, wholeVersion: 0, position: prefix };
-      const index = withIndexFlags({ version, prefix, fields, isUnique, ...unbuilt }, {
-        isExact: isExactDeclaration(declaration),
-        hasArrayPaths: declaresArrayPaths(declaration),
-      });
+      const index = withIndexFlags(
+        { version, prefix, fields, isUnique, ...unbuilt },
+        {
+          isExact: isExactDeclaration(declaration),
+          hasArrayPaths: declaresArrayPaths(declaration),
+        },
+      );
       return { ...rest, indexes: byVersion([...rest.indexes, index]) };
     }
     case "drop_index":

@@ -28,7 +28,7 @@ export function helpfulIndex(
   const keySpans = keySpansOf(range, where);
   const isInSpans = (condition: FieldCondition) =>
     JSON.stringify(keySpansOf(range, where.filter((one) => one !== condition))) !==
-      JSON.stringify(keySpans);
+    JSON.stringify(keySpans);
   const narrowing = where.filter((one) => canNarrow(one) && !isInSpans(one));
   const isEqual = ({ operator }: FieldCondition) => operator === "=" || operator === "there";
   const listed = [

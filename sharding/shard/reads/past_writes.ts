@@ -80,10 +80,16 @@ export const writesRead: RangeRead<WritesRequest, WritesPage> = rangeRead({
     const merged = mergeWrites(pages, request);
     const treeOf = (key: string): ReadStore =>
       replica.store.treeOf?.(treeKeyOf(key)) ?? replica.store;
-    const page = trees.length <= 1
-      ? merged
-      : await completeWrites(merged, request, (key, one) =>
-        readTree(treeOf(key), { ...one, range: { start: key, end: `${key}\0` } }, { task, links }));
+    const page = trees.length <= 1 ? merged : await completeWrites(
+      merged,
+      request,
+      (key, one) =>
+        readTree(
+          treeOf(key),
+          { ...one, range: { start: key, end: `${key}\0` } },
+          { task, links },
+        ),
+    );
     // The watermark may have risen during the read.
     if (links === undefined || after >= replica.horizons.userVersion) return page;
     const writes: PastWrite[] = [];

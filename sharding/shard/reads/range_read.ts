@@ -70,10 +70,11 @@ export function rangeRead<Request extends RangeAt, Result>(
       const merged = spec.merge(parts, request);
       if (spec.complete === undefined) return merged;
       const readKey: KeyRead<Request, Result> = (key, one) =>
-        placed.shardOf(key).ask(call, { ...one, range: { start: key, end: `${key}\0` } }, {
-          deadlineMs,
-          onStep,
-        });
+        placed.shardOf(key).ask(
+          call,
+          { ...one, range: { start: key, end: `${key}\0` } },
+          { deadlineMs, onStep },
+        );
       return await withRemoteTimeout(spec.complete(merged, request, readKey), {
         clock,
         deadlineMs,

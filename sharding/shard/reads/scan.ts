@@ -176,10 +176,7 @@ async function mergeParts(
     mayDefer: shards.length > 1,
   };
   const fill = async (lane: Lane, rest: KeyRange) => {
-    const part = await lane.shard.ask(scanCall, { ...asked, range: rest }, {
-      deadlineMs,
-      onStep,
-    });
+    const part = await lane.shard.ask(scanCall, { ...asked, range: rest }, { deadlineMs, onStep });
     return Object.assign(lane, { entries: part.entries, place: 0, hasMore: part.hasMore });
   };
   const lanes = await Promise.all(

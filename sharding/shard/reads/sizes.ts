@@ -80,10 +80,11 @@ async function measureShard(
     placed.retry(
       { deadlineMs },
       () =>
-        placed.shardOf(request.keys[0]).ask(sizesCall, { ...request, ...limit }, {
-          deadlineMs,
-          freshness,
-        }),
+        placed.shardOf(request.keys[0]).ask(
+          sizesCall,
+          { ...request, ...limit },
+          { deadlineMs, freshness },
+        ),
     );
   const deadlineMs = briefDeadlineMs(source);
   try {

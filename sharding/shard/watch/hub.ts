@@ -458,12 +458,15 @@ export class WatchHub {
     const versionMax = pulled?.() === undefined ? replica.closedVersion : this.#closedOver(range);
     let hold: SnapshotHold;
     try {
-      hold = replica.hold({ kind: "watch", owner }, {
-        version: Math.min(watch.version, versionMax),
-        range,
-        readsChanges: true,
-        onEnded: () => this.#reset(watch, "released"),
-      });
+      hold = replica.hold(
+        { kind: "watch", owner },
+        {
+          version: Math.min(watch.version, versionMax),
+          range,
+          readsChanges: true,
+          onEnded: () => this.#reset(watch, "released"),
+        },
+      );
     } catch (error) {
       if (!isVacuumed(error)) throw error;
       return this.#reset(watch, "vacuumed");
@@ -623,11 +626,10 @@ export class WatchHub {
     }
     if (this.#sharedHold !== undefined) return;
     try {
-      this.#sharedHold = this.#config.replica.hold({ kind: "watch", owner: "all" }, {
-        version,
-        readsChanges: true,
-        onEnded: () => this.#endWaiting(),
-      });
+      this.#sharedHold = this.#config.replica.hold(
+        { kind: "watch", owner: "all" },
+        { version, readsChanges: true, onEnded: () => this.#endWaiting() },
+      );
     } catch (error) {
       // A watch that starts to lag gets the same error when it takes its own hold.
       if (!(toShardError(error) instanceof ShardError)) throw error;

@@ -35,10 +35,10 @@ async function attachment() {
 }
 
 function query() {
-  return db.page({ prefix: "shop/cart/" }, {
-    where: [["customer", "=", randomInt(500)]],
-    limit: 10,
-  });
+  return db.page(
+    { prefix: "shop/cart/" },
+    { where: [["customer", "=", randomInt(500)]], limit: 10 },
+  );
 }
 
 async function watchWithNewClient() {

@@ -111,9 +111,14 @@ function sourceOf(name: Interface): string {
 function expectCovered(uses: readonly (readonly [string, boolean])[], reasons: Reasons): void {
   const patterns = Object.values(reasons);
   const hasReason = (name: string) => patterns.some((pattern) => pattern.test(name));
-  deepEqual({
-    withoutRow: uses.filter(([name, isUsed]) => !isUsed && !hasReason(name)).map(([name]) => name),
-    withBoth: uses.filter(([name, isUsed]) => isUsed && hasReason(name)).map(([name]) => name),
-    unusedReasons: patterns.filter((pattern) => !uses.some(([name]) => pattern.test(name))),
-  }, { withoutRow: [], withBoth: [], unusedReasons: [] });
+  deepEqual(
+    {
+      withoutRow: uses.filter(([name, isUsed]) => !isUsed && !hasReason(name)).map(([name]) =>
+        name
+      ),
+      withBoth: uses.filter(([name, isUsed]) => isUsed && hasReason(name)).map(([name]) => name),
+      unusedReasons: patterns.filter((pattern) => !uses.some(([name]) => pattern.test(name))),
+    },
+    { withoutRow: [], withBoth: [], unusedReasons: [] },
+  );
 }

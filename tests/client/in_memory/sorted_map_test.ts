@@ -20,11 +20,10 @@ Deno.test("SortedMap equals a sorted Map after any changes, and so do its earlie
         return { map, key, value, entries: [...model].sort(([a], [b]) => inOrder(a, b)) };
       });
       for (const { map, key, value, entries } of versions) {
-        deepEqual([[...map.entries()], map.get(key), map.at(-1)], [
-          entries,
-          value ?? undefined,
-          entries.at(-1),
-        ]);
+        deepEqual(
+          [[...map.entries()], map.get(key), map.at(-1)],
+          [entries, value ?? undefined, entries.at(-1)],
+        );
         const isBefore = (one: string) => inOrder(one, key) < 0;
         equal(map.countWhile(isBefore), entries.filter(([one]) => isBefore(one)).length);
       }

@@ -65,9 +65,9 @@ Deno.test("a renewed lock reports an overwrite", () =>
       equal(signal.aborted, false);
       await db.delete(key);
       await sleep(11_000);
-      deepEqual([signal.reason.code, signal.reason.problem.code], [
-        "conflict",
-        "precondition_failed",
-      ]);
+      deepEqual(
+        [signal.reason.code, signal.reason.problem.code],
+        ["conflict", "precondition_failed"],
+      );
     });
   }));

@@ -42,11 +42,10 @@ testBoth("a queue delivers concurrent additions once and in order", async (db) =
   const items = await queue.take({ limit: 1_000 });
   deepEqual(items.map(({ value }) => value), values);
   ok((await Promise.all(items.map((item) => queue.ack(item)))).every(Boolean));
-  deepEqual([await queue.ack(items[0]), await queue.take(), await db.count({})], [
-    false,
-    undefined,
-    0,
-  ]);
+  deepEqual(
+    [await queue.ack(items[0]), await queue.take(), await db.count({})],
+    [false, undefined, 0],
+  );
 });
 
 testBoth("an option that is false has no effect", async (db) => {
@@ -297,11 +296,10 @@ testBoth("an enqueue replaces a waiting job, or has a running one run once more"
     () => queue.extend(item, "1ms"),
   ];
   for (const [at, end] of endings.entries()) {
-    deepEqual([await replace(-1), await replace(at), await queue.take()], [
-      "rerun",
-      "rerun",
-      undefined,
-    ]);
+    deepEqual(
+      [await replace(-1), await replace(at), await queue.take()],
+      ["rerun", "rerun", undefined],
+    );
     deepEqual([(await queue.job("a"))?.rerun, await depthOf(queue)], [true, [0, 0, 1, 0]]);
     ok(await end());
     [item] = await queue.take({ limit: 9, lease: "1h", wait: "1m" });

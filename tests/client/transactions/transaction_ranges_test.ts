@@ -98,9 +98,10 @@ Deno.test("a failed where is final only if the reads before it still hold", asyn
     const response = await inner(url, init);
     if (response.status !== 409) return response;
     const problem = await response.json();
-    return Response.json({ ...problem, failedChecks: problem.failedChecks.slice(0, 1) }, {
-      status: 409,
-    });
+    return Response.json(
+      { ...problem, failedChecks: problem.failedChecks.slice(0, 1) },
+      { status: 409 },
+    );
   };
   await using db = connect("http://test", { ...patient, fetch });
   await db.atomic().set("choice", "a").set("a", { stock: 0 }).set("b", { stock: 1 }).commit();
@@ -186,10 +187,9 @@ Deno.test("an entry that the client computes has the lease that the server keeps
       const inside = await db.transaction((tx) => (write(tx), tx.getEntry("k")));
       const returned = await db.merge("k", {}, { returning: true });
       const want = at < 4 ? lease.id : undefined;
-      deepEqual([inside?.lease, returned.lease, (await db.getEntry("k"))?.lease], [
-        want,
-        want,
-        want,
-      ]);
+      deepEqual(
+        [inside?.lease, returned.lease, (await db.getEntry("k"))?.lease],
+        [want, want, want],
+      );
     }
   }));

@@ -160,10 +160,10 @@ export const knownFailures: readonly KnownFailure[] = [
             folder + "/node_modules/undici", { recursive: true }); ok(success,`,
         ],
       ],
-      "tests/client/runtimes/default_fetch_test.ts": [['"--no-config", ', ""], [
-        "{ routing: false }",
-        "{ routing: false, fetch }",
-      ]],
+      "tests/client/runtimes/default_fetch_test.ts": [
+        ['"--no-config", ', ""],
+        ["{ routing: false }", "{ routing: false, fetch }"],
+      ],
       "tests/client/transport_cases.ts": [["import { type Dispatcher,", "// "]],
     },
     tests: {
@@ -346,10 +346,11 @@ export const knownFailures: readonly KnownFailure[] = [
     edits: {
       "tests/client/queues/queue_test.ts": [["{ where: [] }", '"*"']],
       "tests/client/queues/queue_delivery_test.ts": [["{ where: [] }", '"*"']],
-      "tests/client/python/test_blocking.py": [["check_value(key, [])", "check_exists(key)"], [
-        "check_value(self.prefix, where=[])",
-        "check_exists(self.prefix)",
-      ], ["if_version=None", "if_absent=True"]],
+      "tests/client/python/test_blocking.py": [
+        ["check_value(key, [])", "check_exists(key)"],
+        ["check_value(self.prefix, where=[])", "check_exists(self.prefix)"],
+        ["if_version=None", "if_absent=True"],
+      ],
     },
     tests: {
       "tests/client/documents/documents_test.ts": [

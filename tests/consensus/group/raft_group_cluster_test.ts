@@ -215,10 +215,10 @@ Deno.test("by default, a replaced leader confirms no read after its clocks have 
     });
     return isConfirmed;
   };
-  deepEqual([await confirms(raftGroupOptionsDefault.isLeaseOn), await confirms(true)], [
-    false,
-    true,
-  ]);
+  deepEqual(
+    [await confirms(raftGroupOptionsDefault.isLeaseOn), await confirms(true)],
+    [false, true],
+  );
 });
 
 Deno.test("a follower's endorsement confirms a read without a lease or a round", () =>

@@ -33,22 +33,32 @@ const record: fc.Arbitrary<LogRecord> = fc.oneof(
     entryKind: fc.constant("membership" as const),
     payload: membership.map(encodeMembership),
   }),
-  fc.record({
-    kind: fc.constant("hardState" as const),
-    groupId: number,
-    hardState: fc.record({ term: number, vote: number, commit: number }, { noNullPrototype: true }),
-  }, { noNullPrototype: true }),
-  fc.record({
-    kind: fc.constant("base" as const),
-    groupId: number,
-    term: number,
-    index: number,
-    membership,
-  }, { noNullPrototype: true }),
+  fc.record(
+    {
+      kind: fc.constant("hardState" as const),
+      groupId: number,
+      hardState: fc.record(
+        { term: number, vote: number, commit: number },
+        { noNullPrototype: true },
+      ),
+    },
+    { noNullPrototype: true },
+  ),
+  fc.record(
+    {
+      kind: fc.constant("base" as const),
+      groupId: number,
+      term: number,
+      index: number,
+      membership,
+    },
+    { noNullPrototype: true },
+  ),
   fc.record({ kind: fc.constant("removal" as const), groupId: number }, { noNullPrototype: true }),
-  fc.record({ kind: fc.constant("beginning" as const), segment: number }, {
-    noNullPrototype: true,
-  }),
+  fc.record(
+    { kind: fc.constant("beginning" as const), segment: number },
+    { noNullPrototype: true },
+  ),
 );
 
 /** Returns the body of a frame with these records. The term before an entry is its index. */

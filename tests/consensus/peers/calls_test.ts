@@ -93,11 +93,10 @@ Deno.test("ReceivedCalls.isNew() takes what is older than all that it remembers 
 Deno.test("decodeCallError() reads a failure as it was written", () => {
   const error = new PeerCallError("not_leader", "Ask node 2 – now", { leaderId: 2 });
   const found = decodeCallError(encodeCallError(error));
-  deepEqual([found.code, found.message, found.details], [
-    "not_leader",
-    "Ask node 2 – now",
-    { leaderId: 2 },
-  ]);
+  deepEqual(
+    [found.code, found.message, found.details],
+    ["not_leader", "Ask node 2 – now", { leaderId: 2 }],
+  );
 });
 
 Deno.test("encodeCallError() gives other errors a code of their own", () => {

@@ -125,11 +125,10 @@ Deno.test("ClusterTime follows most clocks, and tells a node whose own is off", 
   setting.time.observe(({ state }) => states.push(state));
   equal(setting.aheadMs, 5);
   equal(setting.time.agreedMicros(), setting.time.wallMicros());
-  deepEqual([setting.time.isOff, setting.time.isSound(1), setting.time.isSound(2)], [
-    true,
-    false,
-    true,
-  ]);
+  deepEqual(
+    [setting.time.isOff, setting.time.isSound(1), setting.time.isSound(2)],
+    [true, false, true],
+  );
   setting.clock.wallAheadMs -= dayMs;
   setting.others.set(3, { wallMs: hourMs });
   setting.pass(1_000);

@@ -32,9 +32,12 @@ Deno.test("offsetAt() slews an offset to zero and no further", () => {
 });
 
 Deno.test("A time after a correction has one meaning, and a time before it has two", () => {
-  deepEqual([50, 104, 208, 5_000].map((time) => meant([step(100, -8)], time)), [[42, 50], [96], [
-    201,
-  ], [5_000]]);
+  deepEqual([50, 104, 208, 5_000].map((time) => meant([step(100, -8)], time)), [
+    [42, 50],
+    [96],
+    [201],
+    [5_000],
+  ]);
   deepEqual([50, 95, 192].map((time) => meant([step(100, 8)], time)), [[50, 58], [103], [199]]);
 });
 

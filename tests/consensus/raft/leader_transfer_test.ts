@@ -74,10 +74,10 @@ Deno.test("reviewWitness() brings the best data voter up to the log, and hands o
 });
 
 for (
-  const { who, witnesses } of [{ who: "data voter", witnesses: [] }, {
-    who: "witness",
-    witnesses: [2],
-  }]
+  const { who, witnesses } of [
+    { who: "data voter", witnesses: [] },
+    { who: "witness", witnesses: [2] },
+  ]
 ) {
   Deno.test(`a ${who} that an operator forced hands over once an older lease is over`, () => {
     const cluster = new RaftCluster({ membership: membership([1, 2, 3], { witnesses }) });

@@ -32,11 +32,16 @@ const reads: readonly Step[] = [
     { group: "kind", sum: "n" },
   ].map((query) => read("listKeys", "/v1/kv", { prefix: "item/", ...query })),
   read("listKeys", "/v1/kv", { prefix: "item/" }, { headers: { Accept: "application/x-ndjson" } }),
-  read("runBatch", "/v1/batch", {}, {
-    method: "POST",
-    headers: json,
-    body: { operations: keys.map((key) => ({ op: "get", key })) },
-  }),
+  read(
+    "runBatch",
+    "/v1/batch",
+    {},
+    {
+      method: "POST",
+      headers: json,
+      body: { operations: keys.map((key) => ({ op: "get", key })) },
+    },
+  ),
   read("getHistory", "/v1/history/item/1"),
   read("listConflicts", "/v1/conflicts"),
   read("getQueue", "/v1/queue/mail"),

@@ -35,12 +35,10 @@ const arithmetic = /^(add|min|max)$/;
 const unknownItem = "0006639c134632d0-3c58b014-01";
 const unknownVersion = "00000000000000010000";
 
-const field: Draw = oneOf(["n", "n", "city", "tags", "at.x", "tags.0"], [
-  ".",
-  "/4",
-  "none",
-  "a..b",
-]);
+const field: Draw = oneOf(
+  ["n", "n", "city", "tags", "at.x", "tags.0"],
+  [".", "/4", "none", "a..b"],
+);
 const total: Draw = oneOf(["n", "n,at.x"], [".", "city", "tags"]);
 const ttl: Draw = duration(["1h", "2d", 7_200], limits.ttlMsMax);
 const moment: Draw = ({ dice, results }) => dice.recent(results.moments) ?? unknownVersion;

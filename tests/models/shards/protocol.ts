@@ -633,12 +633,14 @@ export function protocol(scenario: Scenario, mistake?: Mistake): Model<State> {
         for (const entry of pipe.slice(0, kept)) apply(next, at, entry, false);
         // The next leader applies an entry of its own term before it answers a read.
         if (!has("time_runs_back")) group.closed = draw(next);
-        else {group.closed = Math.max(
+        else {
+          group.closed = Math.max(
             0,
             ...next.cells.flatMap(({ owner, values }) => {
               return owner === at ? values.map(([version]) => version) : [];
             }),
-          );}
+          );
+        }
         for (const op of specs.keys()) loseLeader(next, op, { at, before: state });
         const label = `the leader of group ${at} is lost, ${kept} entries survive`;
         yield { label, state: next, isChance: true };

@@ -73,9 +73,10 @@ export class BranchedArchive extends HandArchive {
   /** Returns the versions of the writes that a restore brings back. */
   async restore(timeline: string, to: number): Promise<number[]> {
     const scratch = { disk: new MemoryDisk(), scratchDirectory: "/s", clock: new SystemClock() };
-    const entries = archivedKeys({ ...scratch, store: this.store, folder: `${timeline}/` }, {
-      to: start + to,
-    });
+    const entries = archivedKeys(
+      { ...scratch, store: this.store, folder: `${timeline}/` },
+      { to: start + to },
+    );
     return await Array.fromAsync(entries, ({ version }) => version - start);
   }
 }

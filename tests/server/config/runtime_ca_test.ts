@@ -26,9 +26,12 @@ Deno.test({
         ["api", "peer", "peer_ca", "api_ca"],
         ["the CA of the API certificate"],
       ],
-      [{ tls: { ...tls, cert: tls.cert + old.ca } }, "", ["api"], [
-        "an issuer of the API certificate",
-      ]],
+      [
+        { tls: { ...tls, cert: tls.cert + old.ca } },
+        "",
+        ["api"],
+        ["an issuer of the API certificate"],
+      ],
     ] as const;
     for (const [given, runtimeCa, uses, expiring] of cases) {
       const credentials = { tls: undefined, peerTls: undefined, ...given };

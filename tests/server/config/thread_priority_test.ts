@@ -23,11 +23,11 @@ Deno.test("V8's helper threads get a lower priority with the permissions of each
   ignore: Deno.build.os !== "linux" || getPriority() >= 10,
 }, async () => {
   const run = [Deno.execPath(), "run", "--no-config", "--no-prompt"];
-  const launchers = [[...run, "-A"], [...run, "--allow-run"], [
-    "sh",
-    `${root}deploy/with_cgroup_limits.sh`,
-    ...run,
-  ]];
+  const launchers = [
+    [...run, "-A"],
+    [...run, "--allow-run"],
+    ["sh", `${root}deploy/with_cgroup_limits.sh`, ...run],
+  ];
   await withFolder(async (folder) => {
     Deno.writeTextFileSync(
       `${folder}/probe.ts`,

@@ -74,12 +74,15 @@ async function cancelRequests(
       const request = requests[isPlain ? 0 : random.below(requests.length)];
       const mayWait = /wait=|lock\/lock|campaign|observe/i.test(request.target);
       const headers = { ...request.headers, authorization: `Bearer ${rootToken}` };
-      return sendAndCancel({ ...request, headers }, {
-        port: Number(new URL(request.port === "api" ? planted.root.url : planted.etcdUrl).port),
-        point: mayWait && point === "in the response" ? "during the work" : point,
-        method,
-        random: random.fork(`${route.operation} ${round} ${at}`),
-      });
+      return sendAndCancel(
+        { ...request, headers },
+        {
+          port: Number(new URL(request.port === "api" ? planted.root.url : planted.etcdUrl).port),
+          point: mayWait && point === "in the response" ? "during the work" : point,
+          method,
+          random: random.fork(`${route.operation} ${round} ${at}`),
+        },
+      );
     }));
     for (const client of clients) connections.use(client);
   }

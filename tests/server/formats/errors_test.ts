@@ -44,10 +44,10 @@ Deno.test("problemOf() keeps the text of a route's error and hides that of an un
   const vacuumed = problemOf(
     new ShardError("version_vacuumed", "Cannot", { oldestVersion: 1_790_000_000_000_001 }),
   );
-  deepEqual([vacuumed.problem.oldest, vacuumed.problem.oldestTime], [
-    "00065bfeda25e0010000",
-    "2026-09-21T14:13:20.000001Z",
-  ]);
+  deepEqual(
+    [vacuumed.problem.oldest, vacuumed.problem.oldestTime],
+    ["00065bfeda25e0010000", "2026-09-21T14:13:20.000001Z"],
+  );
   const bare = problemOf(new ShardError("version_vacuumed", "Cannot"));
   equal("oldest" in bare.problem, false);
   const unknown = problemOf("thrown text");

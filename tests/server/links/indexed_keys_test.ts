@@ -14,10 +14,13 @@ Deno.test("An index on an array position follows the writes that arrive over a l
   await source.run(putJson("k/moved", { tags: ["y", "x"] }));
   await source.run(putJson("k/sent", { tags: ["x"] }));
   await all.settled();
-  const { entries, plans } = await target.database.query({ start: "k/", end: "k0" }, {
-    query: { where: [parseCondition("tags.0=x")], order: [] },
-    ...{ index: "tags.0", limit: 10, sizeBytesMax: 1e6, examinedCountMax: 100, ...target.soon },
-  });
+  const { entries, plans } = await target.database.query(
+    { start: "k/", end: "k0" },
+    {
+      query: { where: [parseCondition("tags.0=x")], order: [] },
+      ...{ index: "tags.0", limit: 10, sizeBytesMax: 1e6, examinedCountMax: 100, ...target.soon },
+    },
+  );
   deepEqual(entries.map(({ key }) => key), ["k/copied", "k/sent"]);
   ok(plans[0].index !== undefined);
   deepEqual((await target.node.checkIndexes()).faults, []);
@@ -40,10 +43,13 @@ Deno.test("An index and a condition on whole values work over a link", async () 
     equal((await source.database.run(command, source.soon)).outcome, outcome);
   }
   await all.settled();
-  const { entries, plans } = await target.database.query({ start: "k/", end: "k0" }, {
-    query: { where: [parseCondition(".>5")], order: [] },
-    ...{ index: ".", limit: 10, sizeBytesMax: 1e6, examinedCountMax: 100, ...target.soon },
-  });
+  const { entries, plans } = await target.database.query(
+    { start: "k/", end: "k0" },
+    {
+      query: { where: [parseCondition(".>5")], order: [] },
+      ...{ index: ".", limit: 10, sizeBytesMax: 1e6, examinedCountMax: 100, ...target.soon },
+    },
+  );
   deepEqual(entries.map(({ key }) => key), ["k/copied", "k/sent"]);
   ok(plans[0].index !== undefined);
   deepEqual((await target.node.checkIndexes()).faults, []);

@@ -120,11 +120,10 @@ async function checkRecords(data: LinkedData): Promise<void> {
   deepEqual(names(alive), [keys[1], keys[7]]);
   const buckets = await reads.sums({ ...asked, keyCountMax: 100, cut: 10 }, soon);
   const cut = buckets.map(({ end }) => end);
-  deepEqual([cut, buckets.map(({ count }) => count)], [[keys[10], keys[20], undefined], [
-    10,
-    10,
-    4,
-  ]]);
+  deepEqual(
+    [cut, buckets.map(({ count }) => count)],
+    [[keys[10], keys[20], undefined], [10, 10, 4]],
+  );
   const others = await reads.sums({ ...asked, at: later, keyCountMax: 100, cut }, soon);
   deepEqual(others.map(({ sum }, place) => sum === buckets[place].sum), [true, false, true]);
   const some = await reads.sums({ ...asked, keyCountMax: 18, cut }, soon);

@@ -18,9 +18,10 @@ import { keys, reshard, run } from "../../sharding/resharding/resharded_cluster.
 
 for (const shardCount of [1, 3]) {
   Deno.test(`indexes in ${shardCount} shards are compared live, and in a closed folder with its log`, async () => {
-    await using test = await TestNode.open({ buildKeyCount: 4, log: tinyOptions.log }, {
-      shardCount,
-    });
+    await using test = await TestNode.open(
+      { buildKeyCount: 4, log: tinyOptions.log },
+      { shardCount },
+    );
     const write = (from: number) =>
       Promise.all(Array.from({ length: 20 }, (_, n) => {
         const key = `c/${from + n}`;

@@ -164,8 +164,10 @@ Deno.test("Node.vacuum() gives back what nobody may read, and a snapshot survive
   const key = (index: number) => `key ${String(index).padStart(3, "0")}`;
   const write = (text: string) =>
     Promise.all(
-      Array.from({ length: 200 }, (_, index) =>
-        test.commit(putText(key(index), `${text} ${"x".repeat(500)}`))),
+      Array.from(
+        { length: 200 },
+        (_, index) => test.commit(putText(key(index), `${text} ${"x".repeat(500)}`)),
+      ),
     );
   await write("old");
   const snapshot = test.database.hold({ kind: "cursor", owner: "test" });

@@ -136,9 +136,11 @@ Deno.test("After recover-quorum no key outlives its lease", async () => {
     usersIn(cluster, place).map((name) => `u/${name}`)
   );
   const [ended, kept, forgetful] = [await grantIn(0, 0), await grantIn(0, 1), await grantIn(1, 0)];
-  await expectAll(cluster, [[attach(stale, ended)], [attach(healthy, kept)], [
-    putText(other, "x"),
-  ]]);
+  await expectAll(cluster, [
+    [attach(stale, ended)],
+    [attach(healthy, kept)],
+    [putText(other, "x")],
+  ]);
   const end: Mutation[] = [
     onLease({ action: "end", lease: ended }),
     { op: "lease", action: "release", key: stale, lease: ended },

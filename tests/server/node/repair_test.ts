@@ -413,11 +413,10 @@ Deno.test("Repair.isScrubbed() reads once for each occasion, when it may, and is
     await it.scheduler.run(1);
     return it.repair.isScrubbed(occasion, { mayBegin: false });
   };
-  deepEqual([await after("a", false), await after("a", true), await after("b", false)], [
-    false,
-    true,
-    false,
-  ]);
+  deepEqual(
+    [await after("a", false), await after("a", true), await after("b", false)],
+    [false, true, false],
+  );
   it.treeDamage = damage;
   equal(it.repair.isScrubbed("a", { mayBegin: true }), false);
   await it.repair.stop();

@@ -34,11 +34,10 @@ Deno.test("vacuumReport() adds up the reports of all shards", async () => {
     ["a/", 1],
     ["b/", 5],
   ]);
-  deepEqual([report.totals.liveCount, report.levels[0].level, report.levels[0].tableCount], [
-    6,
-    0,
-    2,
-  ]);
+  deepEqual(
+    [report.totals.liveCount, report.levels[0].level, report.levels[0].tableCount],
+    [6, 0, 2],
+  );
   deepEqual([report.version, report.sizeBytes, report.bloat, report.folderBytes], [3, 120, 2, 200]);
 });
 

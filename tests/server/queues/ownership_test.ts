@@ -285,9 +285,10 @@ Deno.test("a job that ran while its link was removed does not return with a new 
     await all.clock.sleep(5_000);
     await all.link("west", "east");
     await all.settled();
-    deepEqual([await countsIn(east), await countsIn(west)], [{ ready: 1, leased: 1 }, {
-      remote: 2,
-    }]);
+    deepEqual(
+      [await countsIn(east), await countsIn(west)],
+      [{ ready: 1, leased: 1 }, { remote: 2 }],
+    );
   }));
 
 Deno.test("an adoption continues among the dead jobs", () =>
@@ -350,10 +351,16 @@ Deno.test("a link keeps results apart from jobs, and carries refusals and dates"
       (await send("GET /v1/queues")).body.queues.map((
         { name, refused }: Reply["body"],
       ) => [name, refused]);
-    deepEqual([await refusedIn(east), await refusedIn(west)], [[["mail", 1]], [[
-      "mail",
-      undefined,
-    ]]]);
+    deepEqual(
+      [await refusedIn(east), await refusedIn(west)],
+      [
+        [["mail", 1]],
+        [[
+          "mail",
+          undefined,
+        ]],
+      ],
+    );
     await west(`${adopt}&force`);
     deepEqual([await refusedIn(west), await countsIn(west)], [[["mail", 1]], { delayed: 2 }]);
   }));

@@ -25,8 +25,9 @@ const operations = {
   release: (id) => ["POST /v1/queues/jobs/release", { id, delay: 0 }],
   giveUp: (id) => ["POST /v1/queues/jobs/release", { id, dead: true }],
   cancel: () => ["DELETE /v1/queues/jobs/jobs/a"],
-  cancelWaiting:
-    () => ["POST /v1/txn", { mutations: [{ op: "cancel", ...job, state: "waiting" }] }],
+  cancelWaiting: () => ["POST /v1/txn", {
+    mutations: [{ op: "cancel", ...job, state: "waiting" }],
+  }],
   redrive: () => ["POST /v1/queues/jobs/redrive"],
   purgeDead: () => ["POST /v1/queues/jobs/purge"],
   purgeWaiting: () => ["POST /v1/queues/jobs/purge?state=waiting"],

@@ -128,14 +128,16 @@ test("beside release 0.6.0, nothing is discarded or stored", {
   ok(await keepsHistory(sites, site));
   const { cluster, parts: { clock } } = nodeOf(site, "n0");
   const run = (change: Change): Promise<AdminOutcome> =>
-    cluster.run({ kind: "set", author: "ops", ...change }, {
-      deadlineMs: clock.monotonicMs() + 5_000,
-    });
+    cluster.run(
+      { kind: "set", author: "ops", ...change },
+      { deadlineMs: clock.monotonicMs() + 5_000 },
+    );
   const older = { settings: { splitSizeBytes: 1e9 } };
-  const newer: Change[] = [{ settings: { retention: 1 } }, { ...older, isDry: true }, {
-    settings: {},
-    reset: ["retention"],
-  }];
+  const newer: Change[] = [
+    { settings: { retention: 1 } },
+    { ...older, isDry: true },
+    { settings: {}, reset: ["retention"] },
+  ];
   for (const change of newer) {
     const outcome = await run(change);
     equal(!outcome.isDone && outcome.code, "upgrading");

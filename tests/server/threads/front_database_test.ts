@@ -218,11 +218,11 @@ Deno.test("FrontDatabase.hold() holds on the data thread, until it or an operato
   const first = await write();
   const ended: string[] = [];
   const [own, taken] = await until(
-    Promise.all(["own", "taken", "left"].map((owner) =>
-      database.hold({ kind: "cursor", owner }, {
-        onEnded: () => ended.push(owner),
-      })
-    )),
+    Promise.all(
+      ["own", "taken", "left"].map((owner) =>
+        database.hold({ kind: "cursor", owner }, { onEnded: () => ended.push(owner) })
+      ),
+    ),
   );
   const later = await write();
   const read = async (snapshot: typeof own) =>
@@ -232,12 +232,10 @@ Deno.test("FrontDatabase.hold() holds on the data thread, until it or an operato
   equal(await owners(), "own,taken,left");
   own.release();
   data.releaseHolder(data.holders().find(({ owner }) => owner === "taken")?.id ?? "");
-  deepStrictEqual([await owners(), ended, own.isEnded, taken.isEnded], [
-    "left",
-    ["taken"],
-    false,
-    true,
-  ]);
+  deepStrictEqual(
+    [await owners(), ended, own.isEnded, taken.isEnded],
+    ["left", ["taken"], false, true],
+  );
   await rejects(read(taken), { code: "version_vacuumed" });
   const gone = database.hold({ kind: "read", owner: "" }, { version: -1 });
   await rejects(until(gone), { code: "version_vacuumed" });

@@ -211,12 +211,15 @@ Deno.test("a watch that stays too slow gets its queue and then a reset, and no o
   front.fixture.clock.advance(1_000);
   for (const key of "def") await front.put([fast, slow], key);
   const resumeVersion = slow.events[1].version;
-  deepEqual([fast.keys, slow.keys, ...slow.batches.slice(2)], ["abcdef", "ab", {
-    kind: "reset",
-    reason: "too_slow",
-    oldestVersion: 0,
-    resumeVersion,
-  }, undefined]);
+  deepEqual(
+    [fast.keys, slow.keys, ...slow.batches.slice(2)],
+    ["abcdef", "ab", {
+      kind: "reset",
+      reason: "too_slow",
+      oldestVersion: 0,
+      resumeVersion,
+    }, undefined],
+  );
 });
 
 Deno.test("quiet watches hear of progress, and join by it", async () => {

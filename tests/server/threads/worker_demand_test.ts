@@ -45,9 +45,11 @@ for (const [name, [periods, isWanted]] of Object.entries(cases)) {
 Deno.test("threadSampler() counts running and waiting since the previous sample", () => {
   const now = { ms: 1_000, thread: 3, wait: 1 };
   const traffic = { requestCount: 7, connectionCount: 2 };
-  const sample = threadSampler({ takeTraffic: () => traffic }, { cpuTimes: () => now }, {
-    monotonicMs: () => now.ms,
-  });
+  const sample = threadSampler(
+    { takeTraffic: () => traffic },
+    { cpuTimes: () => now },
+    { monotonicMs: () => now.ms },
+  );
   Object.assign(now, { ms: 1_500, thread: 3.25, wait: 1.125 });
   deepEqual(sample(), { ...traffic, durationMs: 500, occupiedMs: 375 });
 });

@@ -108,10 +108,10 @@ const rarer: readonly Parameters<typeof test>[] = [
     cluster.rootless.add(last.name);
     last.start();
     await cluster.until(() => last.door !== undefined);
-    deepEqual([(await cluster.ask(last, {})).status, (await cluster.ask(last, body)).status], [
-      401,
-      200,
-    ]);
+    deepEqual(
+      [(await cluster.ask(last, {})).status, (await cluster.ask(last, body)).status],
+      [401, 200],
+    );
   }],
 ];
 for (const row of fewOf(1, rarer)) test(...row);

@@ -88,10 +88,11 @@ Deno.test("askToBeSpared() asks one after the other, until one agrees or its tim
   } as unknown as Parameters<typeof askToBeSpared>[0]["channel"];
   const ask = (addresses: string[]) =>
     scheduler.until(
-      askToBeSpared({ channel, clock, closing: closing.signal }, { clusterId: "c", nodeId: 3 }, {
-        addresses,
-        deadlineMs: clock.monotonicMs() + 5_000,
-      }),
+      askToBeSpared(
+        { channel, clock, closing: closing.signal },
+        { clusterId: "c", nodeId: 3 },
+        { addresses, deadlineMs: clock.monotonicMs() + 5_000 },
+      ),
     );
   equal(await ask(["a", "b"]), undefined);
   deepEqual(asked.slice(0, 3), ["a", "b", "a"]);

@@ -175,10 +175,11 @@ Deno.test("The copy of a split or merge is no backlog of the archive", async () 
   cluster.store.isAway = true;
   await cluster.put("unarchived", "1");
   for (
-    const command of [split, { kind: "split", shard: 2 }, {
-      kind: "merge",
-      shards: [4, 5],
-    }] as const
+    const command of [
+      split,
+      { kind: "split", shard: 2 },
+      { kind: "merge", shards: [4, 5] },
+    ] as const
   ) {
     await reshard(cluster, command);
     await cluster.run(20_000);

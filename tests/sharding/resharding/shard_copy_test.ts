@@ -265,11 +265,10 @@ Deno.test("joinedHorizons() lets the horizon of no key fall, and hides no gap", 
   const left = { ...noHorizons, userVersion: 10, rules: [timeRule("ka", 2), counting] };
   const right = { ...noHorizons, userVersion: 12, rules: [{ ...counting, countedFrom: 6 }] };
   const { userVersion, rules } = joinedHorizons([left, right]);
-  deepEqual([userVersion, rules.map(({ version }) => version), rules[1].countedFrom], [
-    12,
-    [12, 20],
-    6,
-  ]);
+  deepEqual(
+    [userVersion, rules.map(({ version }) => version), rules[1].countedFrom],
+    [12, [12, 20], 6],
+  );
 });
 
 Deno.test("A split and a merge keep records and states of links", async () => {

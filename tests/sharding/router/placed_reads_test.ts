@@ -77,10 +77,12 @@ Deno.test("PlacedReads.scan() gives the pages of one sorted list, however the ke
   const model = [...keys, ...tagged].sort().map((key) => [key, "v".repeat(random.below(60))]);
   const mutations = model.map(([key, value]) => ({ op: "set" as const, key, value: text(value) }));
   await commit(cluster, transaction({ mutations }));
-  const ranges: KeyRange[] = [{}, { start: "key10", end: "z" }, { start: "m{y}", end: "m{y}~" }, {
-    start: "n",
-    end: "o",
-  }];
+  const ranges: KeyRange[] = [
+    {},
+    { start: "key10", end: "z" },
+    { start: "m{y}", end: "m{y}~" },
+    { start: "n", end: "o" },
+  ];
   const bounds: Omit<ScanOptions, "deadlineMs">[] = [
     ...[1, 7, 40, 60, 160, 1_000].map((limit) => ({ limit })),
     ...[1, 300, 3_000].map((sizeBytesMax) => ({ limit: 1_000, sizeBytesMax })),
@@ -112,10 +114,11 @@ Deno.test("PlacedReads.values() serves the checks and reads of a transaction wit
   await using cluster = await placedCluster();
   const version = await setAll(cluster, "0");
   const [[first], [second]] = [keysIn(cluster, 0), keysIn(cluster, 1)];
-  const checks = [{ key: first, version }, { key: second, version }, {
-    key: "none",
-    version: null,
-  }];
+  const checks = [
+    { key: first, version },
+    { key: second, version },
+    { key: "none", version: null },
+  ];
   const reading = transaction({ checks, reads: [second, "none", keys[9]] });
   const result = await run(cluster, reading);
   ok(result.outcome === "committed");
@@ -260,10 +263,13 @@ async function queryAcross(
       return changed.promise;
     };
   };
-  const found = database.query({}, {
-    ...{ ...asked, limit: 0, onStep },
-    ...{ sizeBytesMax: 60, examinedCountMax: 100, deadlineMs: clock.monotonicMs() + 300_000 },
-  });
+  const found = database.query(
+    {},
+    {
+      ...{ ...asked, limit: 0, onStep },
+      ...{ sizeBytesMax: 60, examinedCountMax: 100, deadlineMs: clock.monotonicMs() + 300_000 },
+    },
+  );
   await scheduler.until(paused.promise);
   await change();
   await cluster.run(7_000);

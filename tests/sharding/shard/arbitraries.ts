@@ -123,9 +123,10 @@ export function command(key: fc.Arbitrary<string>): fc.Arbitrary<Command> {
       { kind: fc.constant("put" as const), key, value: livingValue, condition },
       requiredKeys,
     ),
-    fc.record({ kind: fc.constant("delete" as const), key, condition }, {
-      requiredKeys: ["kind", "key"] as ["kind", "key"],
-    }),
+    fc.record(
+      { kind: fc.constant("delete" as const), key, condition },
+      { requiredKeys: ["kind", "key"] as ["kind", "key"] },
+    ),
     fc.record({
       kind: fc.constant("delete_range" as const),
       range: fc.record({ start: key, end: key }, { requiredKeys: [] }),
@@ -137,13 +138,10 @@ export function command(key: fc.Arbitrary<string>): fc.Arbitrary<Command> {
       mutations: fc.array(mutation, { maxLength: 4 }),
       reads: fc.array(key, { maxLength: 3 }),
     }),
-    fc.record({
-      kind: fc.constant("revert" as const),
-      key,
-      toVersion: version,
-      condition,
-      ttlMicros,
-    }, { requiredKeys: ["kind", "key", "toVersion"] }),
+    fc.record(
+      { kind: fc.constant("revert" as const), key, toVersion: version, condition, ttlMicros },
+      { requiredKeys: ["kind", "key", "toVersion"] },
+    ),
     fc.record({
       kind: fc.constant("retention" as const),
       prefix: key,

@@ -34,10 +34,10 @@ Deno.test("holdersOf() tells which snapshot the watermark waits for, oldest firs
   const version = replica.closedVersion;
   replica.hold({ kind: "cursor", owner: "one" }, { version });
   // It reaches no key but those of a rule, so the watermark does not wait for it.
-  replica.hold({ kind: "stream", owner: "narrow" }, {
-    version: 5_000,
-    range: { start: "a/", end: "a0" },
-  });
+  replica.hold(
+    { kind: "stream", owner: "narrow" },
+    { version: 5_000, range: { start: "a/", end: "a0" } },
+  );
   deepEqual(shown(made), [
     "rule rule:a/ a/",
     "stream 2 narrow",

@@ -137,10 +137,10 @@ Deno.test("explainRecovered() takes any prefix of the unknown commands, with the
   equal(found(unknownSteps, one).appliedCount, 1);
   const both = found(
     unknownSteps,
-    foundState(["a 12 text/plain 3", "b 11 text/plain 2"], [
-      setOf("b", 11, "2"),
-      setOf("a", 12, "3"),
-    ]),
+    foundState(
+      ["a 12 text/plain 3", "b 11 text/plain 2"],
+      [setOf("b", 11, "2"), setOf("a", 12, "3")],
+    ),
   );
   equal(both.appliedCount, 2);
   equal(both.model.get("a")?.version, 12);
@@ -294,10 +294,10 @@ const wrongStates: { name: string; state: FoundState }[] = [
   },
   {
     name: "unknown writes whose versions do not rise",
-    state: foundState(["a 11 text/plain 3", "b 12 text/plain 2"], [
-      setOf("a", 11, "3"),
-      setOf("b", 12, "2"),
-    ]),
+    state: foundState(
+      ["a 11 text/plain 3", "b 12 text/plain 2"],
+      [setOf("a", 11, "3"), setOf("b", 12, "2")],
+    ),
   },
   {
     name: "a value that was found of no commit that was told",

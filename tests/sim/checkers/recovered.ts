@@ -111,10 +111,10 @@ export function worldsFailure(error: unknown): void {
  */
 export function explainRecovered(found: FoundState, expectation: Expectation): Recovered {
   const { acknowledged, unknown } = expectation;
-  const explained = explainFrom({ model: acknowledged, commits: [], appliedCount: 0 }, {
-    found,
-    unknown,
-  });
+  const explained = explainFrom(
+    { model: acknowledged, commits: [], appliedCount: 0 },
+    { found, unknown },
+  );
   if (explained !== undefined) return explained;
   throw new AssertionError({
     message: `No prefix of ${unknown.length} unknown commands explains what was found at ` +

@@ -22,11 +22,10 @@ export async function scanToLimit(
   const isShort = (): boolean => result.hasMore && result.entries.length < options.limit;
   if (!isShort()) return result;
   const { version } = result;
-  const pin = database.hold({ kind: "cursor", owner: "checker" }, {
-    version,
-    range,
-    isEarly: true,
-  });
+  const pin = database.hold(
+    { kind: "cursor", owner: "checker" },
+    { version, range, isEarly: true },
+  );
   try {
     while (isShort()) {
       const { entries } = result;

@@ -287,10 +287,11 @@ export class CatalogClients {
     let isUnknown = false;
     for (let attempt = 0; attempt < attemptCountMax; attempt++) {
       const asked = memberOf(this.#stage) ?? member;
-      const { outcome, version } = await this.#run(asked, { kind: "declare", declaration }, {
-        id: operatorId,
-        count,
-      });
+      const { outcome, version } = await this.#run(
+        asked,
+        { kind: "declare", declaration },
+        { id: operatorId, count },
+      );
       isUnknown = outcome !== "done" && (isUnknown || outcome === "unknown");
       if (version > 0 && declaration.action === "drop") {
         this.#drops.push({ prefix: declaration.prefix, version });

@@ -118,17 +118,20 @@ export class ClientNetwork {
       await this.#received();
       if (this.#streams.delete(close)) controller.error(new TypeError("The connection was reset"));
     };
-    const body = new ReadableStream<Uint8Array>({
-      start: (controller) => void resetOnDeath(controller),
-      pull: async (controller) => {
-        const { done, value } = await reader.read();
-        await this.#received();
-        if (!done) return controller.enqueue(value);
-        this.#streams.delete(close);
-        controller.close();
+    const body = new ReadableStream<Uint8Array>(
+      {
+        start: (controller) => void resetOnDeath(controller),
+        pull: async (controller) => {
+          const { done, value } = await reader.read();
+          await this.#received();
+          if (!done) return controller.enqueue(value);
+          this.#streams.delete(close);
+          controller.close();
+        },
+        cancel: close,
       },
-      cancel: close,
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
     return new Response(body, { status: response.status, headers: response.headers });
   }
 

@@ -53,10 +53,13 @@ class Shop extends PlainCluster {
   /** Reads a counter, and returns a transaction that increments it and inserts a record in one of the shards 0 to 2. */
   async increment(client: number, key: string): Promise<Transaction> {
     const { number, version } = await this.read(client, key);
-    return transaction([
-      { op: "set", key: this.key(client % 3), value: text("order") },
-      { op: "set", key, value: text(String(version === null ? 1 : number + 1)) },
-    ], [{ key, version }]);
+    return transaction(
+      [
+        { op: "set", key: this.key(client % 3), value: text("order") },
+        { op: "set", key, value: text(String(version === null ? 1 : number + 1)) },
+      ],
+      [{ key, version }],
+    );
   }
 
   run(client: number, command: Command, request?: RequestIdentity): Promise<CommandResult> {

@@ -54,9 +54,13 @@ Deno.test(
       }
       const held = await scheduler.until(ports.call(cut, ["lock/lock", { name, lease: 1 }]));
       const watch = ["watch", { create_request: { key } }] as const;
-      const streams = [watch, ["lease/keepalive", { ID: 1 }], ["election/observe", {
-        name,
-      }]] as const;
+      const streams = [
+        watch,
+        ["lease/keepalive", { ID: 1 }],
+        ["election/observe", {
+          name,
+        }],
+      ] as const;
       const ending = [];
       for (const one of streams) {
         ending.push(rejects((await open(cut, one, impatient)).next(), noLeader));

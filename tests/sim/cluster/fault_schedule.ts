@@ -43,13 +43,16 @@ export const laneFaults: Readonly<Record<Lane, readonly string[]>> = {
  * a lost disk, for example, only if the other nodes are healthy.
  */
 const lanesBeside: ReadonlyMap<string, readonly Lane[]> = new Map([
-  ...allow(["network", "leadership"], [
-    ...Object.keys({ ...processFaults, ...storageFaults }),
-    "unreadable table",
-    "move one",
-    "vacuum",
-    "flood of requests",
-  ]),
+  ...allow(
+    ["network", "leadership"],
+    [
+      ...Object.keys({ ...processFaults, ...storageFaults }),
+      "unreadable table",
+      "move one",
+      "vacuum",
+      "flood of requests",
+    ],
+  ),
   ...allow(["process", "leadership"], laneFaults.network),
   ...allow(["process", "network"], [...laneFaults.leadership, "transfer back to back", "failover"]),
   ...allow(["leadership"], [pauseInFlight, "wrong clock", "most clocks jump for a while"]),

@@ -54,10 +54,10 @@ Deno.test("full disks let every node drain a queue and renew what is held", long
       equal(status, 200, JSON.stringify(body));
       values.push(body.value);
       // A refused write that comes first in a batch must not take the acknowledgement with it.
-      const operations = [{ op: "set", key: "new", value: 1 }, {
-        op: "delete",
-        key: `q/${body.id}`,
-      }];
+      const operations = [
+        { op: "set", key: "new", value: 1 },
+        { op: "delete", key: `q/${body.id}` },
+      ];
       const headers = { "idempotency-key": `acknowledge-${body.id}` };
       const reply = await cluster.send("POST batch", { via, headers, body: { operations } });
       deepEqual(reply.body.results.map(({ status }: { status: number }) => status), [507, 200]);

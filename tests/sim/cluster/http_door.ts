@@ -187,15 +187,18 @@ export class HttpConnections {
     const bytes = encoder.encode(text);
     const middle = this.#random.below(bytes.length + 1);
     let count = 0;
-    return new ReadableStream({
-      pull: async (controller) => {
-        await this.#pause();
-        if (++count === 1 && middle > 0) return controller.enqueue(bytes.slice(0, middle));
-        if (isBroken) return controller.error(new Error("The connection is gone"));
-        if (middle < bytes.length) controller.enqueue(bytes.slice(middle));
-        controller.close();
+    return new ReadableStream(
+      {
+        pull: async (controller) => {
+          await this.#pause();
+          if (++count === 1 && middle > 0) return controller.enqueue(bytes.slice(0, middle));
+          if (isBroken) return controller.error(new Error("The connection is gone"));
+          if (middle < bytes.length) controller.enqueue(bytes.slice(middle));
+          controller.close();
+        },
       },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 
   #pause(): Promise<unknown> {

@@ -20,8 +20,8 @@ Deno.test("Idle nodes send four one-way reports a second, and do not poll each o
   await cluster.start(nodeCount);
   await cluster.scheduler.run(6_000);
   const { byKind } = await cluster.count(() => cluster.scheduler.run(2_000));
-  deepEqual([byKind.get("tell"), byKind.get("log_end")], [
-    8 * nodeCount * (nodeCount - 1),
-    undefined,
-  ]);
+  deepEqual(
+    [byKind.get("tell"), byKind.get("log_end")],
+    [8 * nodeCount * (nodeCount - 1), undefined],
+  );
 });

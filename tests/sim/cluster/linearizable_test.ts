@@ -88,11 +88,11 @@ const unexplained: Record<string, RegisterEvent[]> = {
     [2, 5, cas("a", "b")],
     [2, 5, cas("a", "c")],
   ),
-  "a delete, then a read of the old": history([0, 1, write("a")], [2, 3, remove], [
-    4,
-    5,
-    read("a"),
-  ]),
+  "a delete, then a read of the old": history(
+    [0, 1, write("a")],
+    [2, 3, remove],
+    [4, 5, read("a")],
+  ),
   "two reads in the wrong order": history(
     [0, 9, write("a")],
     [0, 9, write("b")],

@@ -44,9 +44,8 @@ export class QueueEdits {
     for (const queue of this.#queues) {
       const [edits, indexed, placed, ended] = ["edits", "indexed", "placed", "ended"]
         .map((name) => values.get(`${queue}.${name}`) ?? 0);
-      const jobCount = [...values.keys()].filter((key) =>
-        key.startsWith(`${queue}/`) && isItemKey(key)
-      ).length;
+      const jobCount =
+        [...values.keys()].filter((key) => key.startsWith(`${queue}/`) && isItemKey(key)).length;
       const isRight = edits > 0
         ? jobCount === 1 || (jobCount === 0 && indexed === edits)
         : placed === ended + jobCount;

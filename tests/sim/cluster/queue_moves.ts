@@ -34,11 +34,10 @@ export class QueueMoves {
     this.#roots.push(root);
     const { id } = added.body;
     const queue = `${root}fast`;
-    await this.#commit([{ op: "delete", key: `${root}slow/${id}` }, {
-      op: "set",
-      key: `${queue}/${id}`,
-      value: 1,
-    }]);
+    await this.#commit([
+      { op: "delete", key: `${root}slow/${id}` },
+      { op: "set", key: `${queue}/${id}`, value: 1 },
+    ]);
     const taken = (await requests.once<{ id: string; jobId?: string }>(
       `POST /v1/queue/${queue}/take?wait=100ms`,
     ))?.body;
@@ -46,10 +45,13 @@ export class QueueMoves {
     const count = { op: "add", key: `${root}paid/${id}`, value: 1 };
     const key = `${queue}/${taken.id}`;
     // Without the check, an edit that commits after the acknowledgement would create a copy.
-    await this.#commit([{ op: "add", key, value: 1 }, count], [{
-      key: `${root}finished`,
-      versionstamp: null,
-    }]);
+    await this.#commit(
+      [{ op: "add", key, value: 1 }, count],
+      [{
+        key: `${root}finished`,
+        versionstamp: null,
+      }],
+    );
     await this.#commit([
       { op: "ack", queue, id: taken.id },
       { op: "set", key: `${queue}/${id}`, value: "a receipt" },

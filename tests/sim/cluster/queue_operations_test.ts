@@ -97,9 +97,11 @@ for (const limit of ["disk", "quota"]) {
     await cluster.ok("POST batch", { operations: [{ op: "delete", key: `q/${items[1].id}` }] });
     await cluster.ok("POST txn", { mutations: [{ op: "ack", queue: "q", id: items[2].id }] });
     const cancels = jobIds.map((jobId) => ({ op: "cancel", queue: "q", jobId, state: "waiting" }));
-    await cluster.ok("POST txn", { mutations: cancels }, {
-      headers: { "idempotency-key": "cancel-all" },
-    });
+    await cluster.ok(
+      "POST txn",
+      { mutations: cancels },
+      { headers: { "idempotency-key": "cancel-all" } },
+    );
     deepEqual(await cluster.keys(), []);
   });
 

@@ -89,10 +89,10 @@ scenario("draining a full quota disturbs no watch, transaction or standby", layo
     const resumed = await database.watch({ ...watching, range: { start: "o", end: "p" }, from })
       .next();
     equal(resumed?.kind, "events");
-    deepEqual([
-      await statusOf(`kv?prefix=other/&at=${at}`),
-      await statusOf(`kv?prefix=q/&at=${at}`),
-    ], [200, 410]);
+    deepEqual(
+      [await statusOf(`kv?prefix=other/&at=${at}`), await statusOf(`kv?prefix=q/&at=${at}`)],
+      [200, 410],
+    );
     const contents = await east.contents();
     ok((await pair.switchOver()).hasRejoined);
     deepEqual(await west.contents(), contents);
@@ -180,12 +180,11 @@ Deno.test(
     const { get, getNow, scan } = database;
     const fail = (): Promise<never> => Promise.reject(new ShardError("no_leader", "No leader"));
     const body = {
-      operations: [{ op: "delete", key: `q/${id}` }, { op: "add", key: "n", value: 1 }, {
-        op: "enqueue",
-        queue: "r",
-        jobId: "b",
-        value: "added",
-      }],
+      operations: [
+        { op: "delete", key: `q/${id}` },
+        { op: "add", key: "n", value: 1 },
+        { op: "enqueue", queue: "r", jobId: "b", value: "added" },
+      ],
     };
     const sending = { headers: { "idempotency-key": "the-batch" } };
     Object.assign(database, { get: fail, scan: fail, getNow: () => undefined });
@@ -193,9 +192,9 @@ Deno.test(
     Object.assign(database, { get, getNow, scan });
     equal((await cluster.ok("POST batch", body, sending)).results[0].deleted, true);
     equal((await cluster.ok("POST queue/r/take")).value, "added");
-    deepEqual([(await cluster.ok("POST queue/q/take")).value, await cluster.ok("GET kv/n")], [
-      "new",
-      1,
-    ]);
+    deepEqual(
+      [(await cluster.ok("POST queue/q/take")).value, await cluster.ok("GET kv/n")],
+      ["new", 1],
+    );
   },
 );

@@ -158,10 +158,10 @@ Deno.test("a shared acknowledgement is one commit, which only its own retries re
   const results = await scheduler.until(send("own"));
   deepEqual(results, items.map(() => ({ ...results[0], deleted: true })));
   await held.release();
-  deepEqual([await scheduler.until(overtaken), await scheduler.until(send("own"))], [
-    results,
-    results,
-  ]);
+  deepEqual(
+    [await scheduler.until(overtaken), await scheduler.until(send("own"))],
+    [results, results],
+  );
   deepEqual((await scheduler.until(send("other"))).map(({ deleted }) => deleted), [
     false,
     false,

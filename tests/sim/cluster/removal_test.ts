@@ -67,9 +67,11 @@ Deno.test(
     using scene = await RemovalScene.open("____", placed);
     using points = scene.watchFailurePoints();
     for (const member of scene.members) setFull(member, true);
-    const { code, reason, detail = "" } = await scene.order("remove", { name: "n4" }, {
-      timeout: "3s",
-    });
+    const { code, reason, detail = "" } = await scene.order(
+      "remove",
+      { name: "n4" },
+      { timeout: "3s" },
+    );
     deepEqual([code, reason], ["changing", "copying"]);
     match(detail, /must keep running.* needs up to \d+ bytes/);
     equal((await scene.order("remove", { name: "n3" })).reason, "changing");

@@ -59,9 +59,11 @@ export class UpsertingClient {
     const at = random.below(10);
     const isNegated = choice < 4;
     const where = [isNegated ? `at!=${at}` : `at<${at}`];
-    const result = await this.#transact(key, [{ key, where, orAbsent: true }], [
-      { op: "set", key, value: { ...json({ at }), ttlMicros: this.#drawTtl() } },
-    ]);
+    const result = await this.#transact(
+      key,
+      [{ key, where, orAbsent: true }],
+      [{ op: "set", key, value: { ...json({ at }), ttlMicros: this.#drawTtl() } }],
+    );
     if (result?.outcome !== "committed") {
       return this.#expect(result, result?.outcome === "check_failed", `${where} or absent`);
     }

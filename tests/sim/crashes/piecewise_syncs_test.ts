@@ -44,10 +44,10 @@ const writers: Readonly<Record<string, (writing: Writing) => Promise<void>>> = {
   "a compaction": (writing) => writeTable(writing, { isCompacted: true }),
   async "a received table"({ disk, clock, pieceCount, begin }) {
     const meta = tableOf(3, "ka-kb", { sizeBytes: pieceCount * pieceSizeBytes });
-    const part = new IncomingPart({ disk, clock, logger: silentLogger }, {
-      meta,
-      path: `${directory}/part`,
-    });
+    const part = new IncomingPart(
+      { disk, clock, logger: silentLogger },
+      { meta, path: `${directory}/part` },
+    );
     begin();
     while (!part.isComplete) {
       await part.write(new Uint8Array(pieceSizeBytes / 2).fill(1), () => true);

@@ -181,10 +181,10 @@ export class Enumerator {
       const random = new SeededRandom(state.image.changeCount);
       const image = crashed(state.image, { damage, random });
       const { objects } = this.#initial;
-      await this.#check({ ...state, image, objects }, {
-        method: "checkDisk",
-        moment: `${moment} (${damageName(damage)})`,
-      });
+      await this.#check(
+        { ...state, image, objects },
+        { method: "checkDisk", moment: `${moment} (${damageName(damage)})` },
+      );
     }
   }
 

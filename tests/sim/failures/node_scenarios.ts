@@ -94,10 +94,10 @@ export const spill: Scenario<{ isAcknowledged: boolean }> = {
   },
   async checkDisk(machine, { isAcknowledged }) {
     const node = await openNode(machine);
-    const { entries } = await node.database.scan({ start: "k" }, {
-      ...deadline(machine),
-      limit: 100,
-    });
+    const { entries } = await node.database.scan(
+      { start: "k" },
+      { ...deadline(machine), limit: 100 },
+    );
     const sizeBytes = isAcknowledged || entries[0].bytes.length > 1_000 ? 1_001 : 1_000;
     deepEqual(entries.map(({ bytes }) => bytes.length), spilledKeys.map(() => sizeBytes));
     deepEqual((await node.check()).problems, []);

@@ -157,8 +157,10 @@ export class Operator {
     });
     const standby = traced(this.#stage.standby);
     if (command === "abort") await procedure.abort(() => standby, { force: false });
-    else {await procedure.switchOver(
+    else {
+      await procedure.switchOver(
         await procedure.plan(standby, `http://${this.#stage.standby.name}`),
-      );}
+      );
+    }
   }
 }

@@ -151,17 +151,20 @@ class Socket {
   stream(body: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {
     const reader = body.getReader();
     this.closedByClient.addEventListener("abort", () => void reader.cancel().catch(() => {}));
-    return new ReadableStream({
-      pull: async (controller) => {
-        const { done, value } = await this.receive(reader.read());
-        if (!done) return controller.enqueue(value);
-        this.release();
-        controller.close();
+    return new ReadableStream(
+      {
+        pull: async (controller) => {
+          const { done, value } = await this.receive(reader.read());
+          if (!done) return controller.enqueue(value);
+          this.release();
+          controller.close();
+        },
+        cancel: () => {
+          this.release();
+          if (this.#failure === undefined) this.#closing.abort();
+        },
       },
-      cancel: () => {
-        this.release();
-        if (this.#failure === undefined) this.#closing.abort();
-      },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 }

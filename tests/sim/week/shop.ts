@@ -81,9 +81,11 @@ export class Shop {
       : /quota/.test(`${error}`);
     if (this.isOverQuota && isQuota) {
       this.refusedCount++;
-    } else {this.#failures.push(
+    } else {
+      this.#failures.push(
         `${Math.round(this.#clock.monotonicMs())} ms: ${(error as Error)?.stack ?? error}`,
-      );}
+      );
+    }
   };
 
   async open(): Promise<void> {

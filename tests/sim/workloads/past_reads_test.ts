@@ -86,10 +86,10 @@ const horizons: {
   },
   {
     name: "a shorter rule that was taken back",
-    rules: [[set("k/", duration(2)), 5], [
-      { kind: "retention", prefix: "k/", rule: undefined },
-      80,
-    ]],
+    rules: [
+      [set("k/", duration(2)), 5],
+      [{ kind: "retention", prefix: "k/", rule: undefined }, 80],
+    ],
     keys: "k/1",
     want: 78,
   },

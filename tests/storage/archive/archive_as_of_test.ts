@@ -25,16 +25,19 @@ function read(
   atMs: number,
   pageSize = 2,
 ): Promise<ArchiveAsOf> {
-  return readArchiveAsOf({
-    respondedAtMs: 60_000,
-    async *listVersions() {
-      for (let at = 0; at < versions.length; at += pageSize) {
-        yield versions.slice(at, at + pageSize);
-        yield [];
-      }
+  return readArchiveAsOf(
+    {
+      respondedAtMs: 60_000,
+      async *listVersions() {
+        for (let at = 0; at < versions.length; at += pageSize) {
+          yield versions.slice(at, at + pageSize);
+          yield [];
+        }
+      },
+      getVersion: (_name, versionId) => Promise.resolve(new TextEncoder().encode(versionId)),
     },
-    getVersion: (_name, versionId) => Promise.resolve(new TextEncoder().encode(versionId)),
-  }, { atMicros: atMs * 1_000, nowMs: 0 });
+    { atMicros: atMs * 1_000, nowMs: 0 },
+  );
 }
 
 const textOf = (bytes: Uint8Array | undefined): string => new TextDecoder().decode(bytes);

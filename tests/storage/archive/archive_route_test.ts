@@ -33,10 +33,12 @@ async function restored(archive: TestArchive, to: number) {
 }
 
 Deno.test("fetchRoute() finds a way around each piece that is damaged or missing", async () => {
-  const wanted = new Map([[2, ["ka@2=2"]], [4, ["ka@4=4"]], [5, ["ka@4=4", "kb@5=5"]], [
-    9,
-    ["ka@4=4", "kb@8=-"],
-  ]]);
+  const wanted = new Map([
+    [2, ["ka@2=2"]],
+    [4, ["ka@4=4"]],
+    [5, ["ka@4=4", "kb@5=5"]],
+    [9, ["ka@4=4", "kb@8=-"]],
+  ]);
   for (const lost of ["full", "newer"] as const) {
     for (const isMissing of [false, true]) {
       const { archive, ...segments } = await archiveOfFour();

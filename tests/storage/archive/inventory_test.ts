@@ -50,11 +50,12 @@ Deno.test("readInventory() tells what each backup lacks, and what can be restore
   const [past] = await readInventory(store, { manifests });
   deepEqual(
     past.backups.map(({ kind, isVerified, tookMs }) => [kind, isVerified, tookMs]),
-    [["full", true, 70], ["incremental", false, 70], ["incremental", false, undefined], [
-      "full",
-      false,
-      undefined,
-    ]],
+    [
+      ["full", true, 70],
+      ["incremental", false, 70],
+      ["incremental", false, undefined],
+      ["full", false, undefined],
+    ],
   );
   const flaws = past.backups.map(({ flaw }) => flaw ?? "");
   deepEqual(flaws.slice(0, 3), ["", "1 of its 2 tables are missing", "its manifest is corrupt"]);

@@ -376,10 +376,10 @@ Deno.test("buildTrees() writes all tables under the first key, also the deep one
     archive.disk.keys = ringOf("new", "old");
     await build(archive, 5);
     const engine = await openEngine({ disk: archive.disk, directory: directories[0], options });
-    deepEqual([textAt(engine, "k0", 5), ...Object.keys(engine.statistics().bytesByKeyId)], [
-      "x",
-      "new",
-    ]);
+    deepEqual(
+      [textAt(engine, "k0", 5), ...Object.keys(engine.statistics().bytesByKeyId)],
+      ["x", "new"],
+    );
     await engine.close();
   }
 });

@@ -453,9 +453,11 @@ Deno.test("VacuumSweep skips tables outside its range, and newer ones", () => {
 
 Deno.test("VacuumSweep.remainingBytes() falls as levels are swept", () => {
   const sweep = sweepOf();
-  const levels = [[], [tableOf(1, "ka-kb"), tableOf(2, "kc-kd", dead)], [
-    tableOf(3, "ke-kf", dead),
-  ]];
+  const levels = [
+    [],
+    [tableOf(1, "ka-kb"), tableOf(2, "kc-kd", dead)],
+    [tableOf(3, "ke-kf", dead)],
+  ];
   equal(shown(sweep.next(stateOf(levels))), "2 > 1");
   equal(sweep.remainingBytes(stateOf(levels)), 2_000);
 });

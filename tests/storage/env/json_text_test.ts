@@ -10,11 +10,10 @@ Deno.test("JsonScanner finds the same end and line wherever a value is cut into 
         const scanner = new JsonScanner();
         deepEqual([scanner.scan(json.slice(0, cut), 0), scanner.isDone], [cut, false]);
         const end = cut + scanner.scan(json.slice(cut) + tail, 0);
-        deepEqual([end, scanner.isDone, scanner.line], [
-          json.length,
-          true,
-          json.split("\n").length,
-        ]);
+        deepEqual(
+          [end, scanner.isDone, scanner.line],
+          [json.length, true, json.split("\n").length],
+        );
       }
     }
   }

@@ -56,11 +56,13 @@ Deno.test("DiskHeadroom asks the disk again after a burst of writes, and not for
 });
 
 Deno.test("DiskHeadroom asks for a flush before large memtables cause a shortage", () => {
-  const cases = [[10e6, 60e6, true], [10e6, 1e9, false], [10e6, 5e6, false], [1e6, 6e6, false], [
-    10e6,
-    undefined,
-    false,
-  ]] as const;
+  const cases = [
+    [10e6, 60e6, true],
+    [10e6, 1e9, false],
+    [10e6, 5e6, false],
+    [1e6, 6e6, false],
+    [10e6, undefined, false],
+  ] as const;
   for (const [usedBytes, freeBytes, isDue] of cases) {
     const { state, headroom } = open(1);
     Object.assign(state, { usedBytes, freeBytes });

@@ -403,10 +403,13 @@ Deno.test("Engine.hold() under one rule goes by its horizon and leaves the water
 /** Tables 1 and 2 in level 2, 3 in level 1, 4 and 5 in level 0; higher numbers are newer. */
 async function treeOf() {
   const disk = new MemoryDisk();
-  const tables = await writeTables(disk, [["a", "b"], ["m", "n"], ["b", "m"], ["a", "z"], [
-    "b",
-    "c",
-  ]]);
+  const tables = await writeTables(disk, [
+    ["a", "b"],
+    ["m", "n"],
+    ["b", "m"],
+    ["a", "z"],
+    ["b", "c"],
+  ]);
   const levels = [2, 2, 1, 0, 0];
   const set = new VersionSet((table) => table.close());
   const added = tables.map(({ meta }, slot) => ({ level: levels[slot], meta }));

@@ -251,10 +251,10 @@ Deno.test("IncomingPart.write() syncs in pieces, and starts again if one finds t
   const faults = new FaultPlan([{ kinds: ["sync"], skipCount: 1, code: "disk_full" }]);
   const disk = new SimDisk(new DiskImage(), { faults });
   disk.createDirectory(directory);
-  const part = new IncomingPart({ disk, clock: new SystemClock(), logger: silentLogger }, {
-    meta: tableOf(3, "ka-kb", { sizeBytes: 900_000 }),
-    path: `${directory}/${incomingName(1)}`,
-  });
+  const part = new IncomingPart(
+    { disk, clock: new SystemClock(), logger: silentLogger },
+    { meta: tableOf(3, "ka-kb", { sizeBytes: 900_000 }), path: `${directory}/${incomingName(1)}` },
+  );
   const bytes = new Uint8Array(300_000);
   await part.write(bytes, isWanted);
   await rejects(part.write(bytes, isWanted), { code: "disk_full" });

@@ -438,11 +438,10 @@ const pauses: {
   {
     name: "waits until the moved bytes are paid for",
     bytesPerSecond: 1_000,
-    steps: [{ ioBytes: 500, atMs: 10_000, waitedMs: 500 }, {
-      ioBytes: 50,
-      atMs: 10_500,
-      waitedMs: 50,
-    }],
+    steps: [
+      { ioBytes: 500, atMs: 10_000, waitedMs: 500 },
+      { ioBytes: 50, atMs: 10_500, waitedMs: 50 },
+    ],
   },
   {
     name: "gathers what is less than a timer can wait for",
@@ -452,11 +451,10 @@ const pauses: {
   {
     name: "saves nothing up while a merge is slower than its limit",
     bytesPerSecond: 1_000,
-    steps: [{ ioBytes: 1, atMs: 0, waitedMs: 1 }, {
-      ioBytes: 2_000,
-      atMs: 60_000,
-      waitedMs: 2_000,
-    }],
+    steps: [
+      { ioBytes: 1, atMs: 0, waitedMs: 1 },
+      { ioBytes: 2_000, atMs: 60_000, waitedMs: 2_000 },
+    ],
   },
   {
     name: "never waits longer than a timer of the host can",

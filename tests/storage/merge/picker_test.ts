@@ -54,9 +54,10 @@ function numbersOf(plan: CompactionPlan | undefined): number[][] | undefined {
 
 Deno.test("pickCompaction() does nothing while every level has room", () => {
   equal(pickCompaction(state([])), undefined);
-  const levels = [[table(2, "ka-kz"), table(1, "ka-kz")], [
-    table(3, "ka-kz", { sizeBytes: 1_023 }),
-  ]];
+  const levels = [
+    [table(2, "ka-kz"), table(1, "ka-kz")],
+    [table(3, "ka-kz", { sizeBytes: 1_023 })],
+  ];
   equal(pickCompaction(state(levels)), undefined);
 });
 

@@ -41,11 +41,12 @@ const cases: {
   {
     name: "keeps a tombstone above a deeper file that may hold the key",
     deeper: [["kx", "kz"], ["ka", "kb"], ["kb", "kd"]],
-    entries: [["ka", 40, tombstone], ["kc", 40, tombstone], ["kd", 50, tombstone], [
-      "ke",
-      1,
-      tombstone,
-    ]],
+    entries: [
+      ["ka", 40, tombstone],
+      ["kc", 40, tombstone],
+      ["kd", 50, tombstone],
+      ["ke", 1, tombstone],
+    ],
     want: [false, false, false, true],
   },
   {

@@ -160,10 +160,10 @@ Deno.test(
     for (const seed of share.of(numbersTo(1_000))) {
       const random = new SeededRandom(seed);
       simulation.takesRareWay = (point) => point === "dead_range_short" && random.below(4) > 0;
-      await using engine = await openChurnEngine({
-        memtableSizeBytesMax: seed % 2 === 0 ? 4_096 : 65_536,
-        vacuumIoBytesPerSecond: 0,
-      }, { blockCache: new BlockCache([0, 2_048, 65_536][seed % 3], seed % 5 < 2 ? 0 : Infinity) });
+      await using engine = await openChurnEngine(
+        { memtableSizeBytesMax: seed % 2 === 0 ? 4_096 : 65_536, vacuumIoBytesPerSecond: 0 },
+        { blockCache: new BlockCache([0, 2_048, 65_536][seed % 3], seed % 5 < 2 ? 0 : Infinity) },
+      );
       engine.readPolicy.mode = "async";
       await new Workload(engine, random).run();
     }

@@ -111,14 +111,16 @@ Deno.test("a write behind a paused scan stays visible, however many flushes surr
       const cursor = startScan(engine);
       for (const step of order) {
         if (step === "f") await engine.flush();
-        else {engine.writeLate(
+        else {
+          engine.writeLate(
             middle,
             isLate ? version : engine.applied.lastVersion + 1,
             EntryKind.value,
             bytes,
             0,
             1,
-          );}
+          );
+        }
         applyEntry(engine, []);
       }
       finish(cursor);

@@ -196,10 +196,13 @@ Deno.test("Keys and values that fit no record of a key cache are still found", a
     options: { ...stillOptions, table },
     blockCache: new BlockCache(1_048_576),
   });
-  const writes = [["k1", 1], ["k2".padEnd(258), 2], ["k3", 40_000], ["k4", 40_000], [
-    "k5",
-    5,
-  ]] as const;
+  const writes = [
+    ["k1", 1],
+    ["k2".padEnd(258), 2],
+    ["k3", 40_000],
+    ["k4", 40_000],
+    ["k5", 5],
+  ] as const;
   applyEntry(engine, writes.map(([key, size]) => ({ key, value: "v".repeat(size) })));
   await engine.flush();
   for (let count = 0; count < keyCachingLookupCount; count++) {

@@ -23,10 +23,10 @@ Deno.test("BloomFilter.mayContain() never denies a key that was added", async ()
 });
 
 for (
-  const { bitsPerKey, falseMax } of [{ bitsPerKey: 10, falseMax: 0.013 }, {
-    bitsPerKey: 16,
-    falseMax: 0.002,
-  }]
+  const { bitsPerKey, falseMax } of [
+    { bitsPerKey: 10, falseMax: 0.013 },
+    { bitsPerKey: 16, falseMax: 0.002 },
+  ]
 ) {
   Deno.test(`BloomFilter.mayContain() of ${bitsPerKey} bits a key is wrong at most ${falseMax} of the time`, async () => {
     const count = 40_000;

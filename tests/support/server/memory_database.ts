@@ -184,10 +184,11 @@ export class MemoryDatabase implements Database {
     const after = last &&
       rankOf(options.query.order, last.key, documentOf(last.bytes, valueForm(last.contentType)));
     const lanes = [laneOver(all.entries)];
-    return await runQuery(range, { ...options, at: all.version, after }, {
-      lanes,
-      clock: stillClock,
-    });
+    return await runQuery(
+      range,
+      { ...options, at: all.version, after },
+      { lanes, clock: stillClock },
+    );
   }
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {

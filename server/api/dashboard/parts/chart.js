@@ -163,11 +163,9 @@ export function Chart(
       </h2>
       ${children}
       ${
-    series.map(({ name, token, values }) =>
-      htm`<span><i
-          style=${{ background: `var(${token})` }} />${name} <b>${show(values)}</b></span>`
-    )
-  }
+        series.map(({ name, token, values }) => htm`<span><i
+          style=${{ background: `var(${token})` }} />${name} <b>${show(values)}</b></span>`)
+      }
     </div>
     <div ref=${place} role="img" aria-label=${`${title}: ${spoken}`} />
   </section>`;

@@ -31,15 +31,15 @@ function Side({ side, other, title, label, children }) {
   return htm`<div>
     <p><b>${title}</b> <span class="soft small">
       from ${side.cluster}${side.token && ` by ${side.token}`}, ${ago(side.time)}${
-    side.op === "add" && " (increment)"
-  }
+        side.op === "add" && " (increment)"
+      }
     </span></p>
     ${
-    hasValue
-      ? htm`<${ValueView} version=${{ ...side, op: "set" }} before=${other} hidesRemoved
+      hasValue
+        ? htm`<${ValueView} version=${{ ...side, op: "set" }} before=${other} hidesRemoved
         label=${`${title}, ${label}`} />`
-      : htm`<p class="value faint absent">${side.op === "delete" ? "Deleted" : "No value"}</p>`
-  }
+        : htm`<p class="value faint absent">${side.op === "delete" ? "Deleted" : "No value"}</p>`
+    }
     ${children}
   </div>`;
 }

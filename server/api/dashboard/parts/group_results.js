@@ -32,8 +32,7 @@ function showTotal(kind, value) {
 const shareColumn = (whole, kind) => ({
   title: "Share",
   kind,
-  show: (group) =>
-    htm`<span class="with-bar">
+  show: (group) => htm`<span class="with-bar">
       <${Bar} parts=${[{ name: "live", size: group.count }]} whole=${whole}
         label=${count(group.count)} />
       ${percent(group.count / whole)}
@@ -89,14 +88,14 @@ export function GroupResults({ groups, fields, overall, isCut }) {
     end=${rows.length > 0 && htm`<button class="bare" onClick=${save}>Download CSV</button>`}>
     ${isCut && htm`<p class="soft small">Filtered by token permissions</p>`}
     ${
-    rows.length > 0 && htm`<div class=${isGrouped ? "" : "totals"}>
+      rows.length > 0 && htm`<div class=${isGrouped ? "" : "totals"}>
       <${Table} columns=${isGrouped ? [...columns.map(sortable), share] : columns}
         rows=${rows.slice(0, shownCount)} nameOf=${JSON.stringify} />
     </div>`
-  }
+    }
     ${
-    rows.length > shownCount && htm`<button
+      rows.length > shownCount && htm`<button
       onClick=${() => setShownCount(shownCount + pageSize)}>Show more</button>`
-  }
+    }
   <//>`;
 }

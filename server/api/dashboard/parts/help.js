@@ -17,10 +17,10 @@ export function Help({ close }) {
     <h2>Keyboard shortcuts</h2>
     <dl>
       ${
-    shortcuts.map(([keys, meaning]) =>
-      htm`<div><dt>${meaning}</dt><dd><kbd>${keys}</kbd></dd></div>`
-    )
-  }
+        shortcuts.map(([keys, meaning]) =>
+          htm`<div><dt>${meaning}</dt><dd><kbd>${keys}</kbd></dd></div>`
+        )
+      }
     </dl>
     <label><input type="checkbox" checked=${on}
       onChange=${change} />Enable single-key shortcuts</label>

@@ -24,7 +24,8 @@ const paths = {
 };
 
 /** An icon by its name; it says nothing to a screen reader. */
-export const Icon = ({ name, size = 16 }) =>
-  htm`<svg class="icon" width=${size} height=${size} viewBox="0 0 16 16" aria-hidden="true">
+export const Icon = (
+  { name, size = 16 },
+) => htm`<svg class="icon" width=${size} height=${size} viewBox="0 0 16 16" aria-hidden="true">
     <path d=${paths[name]} />
   </svg>`;

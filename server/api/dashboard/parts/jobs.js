@@ -83,8 +83,12 @@ export function Jobs({ query, isReadOnly, say, onChange }) {
       return `A ${cancelled.state} job was cancelled`;
     });
   });
-  const list = (title, { value, problem }, end, ...rest) =>
-    htm`<${Section} title=${`${title} of ${shown}`} end=${value?.items[0] && end}>
+  const list = (
+    title,
+    { value, problem },
+    end,
+    ...rest
+  ) => htm`<${Section} title=${`${title} of ${shown}`} end=${value?.items[0] && end}>
       <${Listing} problem=${problem} rows=${value?.items} columns=${[...columns, ...rest]}
         empty=${remark(`No ${title.toLowerCase()}.`)} />
       ${value?.items.length === pageSize && remark(`The first ${pageSize} are shown.`)}
@@ -104,12 +108,12 @@ export function Jobs({ query, isReadOnly, say, onChange }) {
     <//>
     ${list("Jobs", next, purge("waiting"), state, due, tries, cancel)}
     ${
-    list(
-      "Dead jobs",
-      dead,
-      [redrive("Redrive all"), " ", purge("dead")],
-      { ...due, title: "Died" },
-      figures("Action", ({ id }) => redrive("Redrive", id)),
-    )
-  }`;
+      list(
+        "Dead jobs",
+        dead,
+        [redrive("Redrive all"), " ", purge("dead")],
+        { ...due, title: "Died" },
+        figures("Action", ({ id }) => redrive("Redrive", id)),
+      )
+    }`;
 }

@@ -40,10 +40,10 @@ export function ValueForm({ edit, save }) {
       <button class="main">Save <kbd>Ctrl ↵</kbd></button>
       <button type="button" onClick=${() => edit.cancel() || focus()}>Cancel</button>
       ${
-    isJson(version) && htm`
+        isJson(version) && htm`
         <button type="button"
           onClick=${() => isValid() && edit.change({ text: indentJson(text) })}>Format</button>`
-  }
+      }
       <span class="critical" role="alert">${complaint}</span>
     </div>
   </form>`;
@@ -61,9 +61,9 @@ export function TtlForm({ edit, save }) {
       <button class="main">Save</button>
       <button type="button" onClick=${() => edit.cancel() || focus()}>Cancel</button>
       ${
-    version.expiresAt && htm`<button type="button"
+        version.expiresAt && htm`<button type="button"
         onClick=${() => save(undefined)}>Remove TTL</button>`
-  }
+      }
     </div>
   </form>`;
 }

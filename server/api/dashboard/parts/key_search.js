@@ -72,16 +72,14 @@ export function SearchResults({ search, at, isAlone }) {
     end=${`${start === null ? "all" : "first"} ${count(scanned)} searched`}>
     <ul class="matches">
       ${
-    names.map((name) =>
-      htm`<li><a class="mono link"
-        href=${linkTo("keys", name, { at })}>${showKey(name)}</a></li>`
-    )
-  }
+        names.map((name) => htm`<li><a class="mono link"
+        href=${linkTo("keys", name, { at })}>${showKey(name)}</a></li>`)
+      }
     </ul>
     ${problem && htm`<p class="critical" role="alert">${problem.message}</p>`}
     ${
-    start !== null && htm`<button disabled=${isBusy}
+      start !== null && htm`<button disabled=${isBusy}
       onClick=${scan}>${isBusy ? "Searching …" : "Search further"}</button>`
-  }
+    }
   <//>`;
 }

@@ -83,10 +83,10 @@ function Folder({ folder, prefix, level, ...rest }) {
       ${isOpen && htm`<${KeyCount} folder=${folder} at=${rest.at} isAlone=${rest.isAlone} />`}
     </button>
     ${
-    isOpen && htm`<ul role="group">
+      isOpen && htm`<ul role="group">
       <${Floor} prefix=${folder} level=${level + 1} ...${rest} />
     </ul>`
-  }
+    }
   </li>`;
 }
 
@@ -108,11 +108,10 @@ function Key({ name, prefix, level, chosen, at }) {
 }
 
 /** A tree may contain only items, so a message is a disabled item. */
-const remark = (text, level) =>
-  htm`<li role="none">
+const remark = (text, level) => htm`<li role="none">
     <a role="treeitem" aria-level=${
-    level + 1
-  } aria-disabled="true" class="cut soft small">${text}</a>
+      level + 1
+    } aria-disabled="true" class="cut soft small">${text}</a>
   </li>`;
 
 /** Reveals the selected key, or the folder that leads to it, if it lies in the part of a folder that is not loaded. */
@@ -140,25 +139,27 @@ function Floor({ prefix, start, level, ...rest }) {
   return htm`
     ${value.isCut && level === 0 && !start && remark("Filtered by token permissions", level)}
     ${
-    value.folders.map(nameOf).map((folder) =>
-      htm`<${Folder} key=${`folder ${folder}`} folder=${folder} ...${common} />`
-    )
-  }
+      value.folders.map(nameOf).map((folder) =>
+        htm`<${Folder} key=${`folder ${folder}`} folder=${folder} ...${common} />`
+      )
+    }
     ${
-    value.entries.map(nameOf).map((name) =>
-      htm`<${Key} key=${`key ${name}`} name=${name} ...${common} />`
-    )
-  }
+      value.entries.map(nameOf).map((name) =>
+        htm`<${Key} key=${`key ${name}`} name=${name} ...${common} />`
+      )
+    }
     ${
-    value.next !== null &&
-    (hasMore ? htm`<${Floor} key="rest" start=${value.next} ...${common} />` : htm`<li role="none">
+      value.next !== null &&
+      (hasMore
+        ? htm`<${Floor} key="rest" start=${value.next} ...${common} />`
+        : htm`<li role="none">
         <button role="treeitem" aria-level=${level + 1} class="soft"
           onClick=${() => showMore(true)}>
           Show more
         </button>
       </li>
       <${Unlisted} next=${value.next} ...${common} />`)
-  }`;
+    }`;
 }
 
 /** `chosen` is a key or empty, `at` a time or null for now. With `isAlone` the node asks no other one. */

@@ -32,9 +32,9 @@ function Keys({ names }) {
   }
     ${names.length === 0 && "none"}
     ${
-    restCount > 0 && htm`<button onClick=${() => setLimit(limit + 100)}>
+      restCount > 0 && htm`<button onClick=${() => setLimit(limit + 100)}>
       ${many(restCount, "more key")}</button>`
-  }`;
+    }`;
 }
 
 /** Returns the listed leases with their details, once those have arrived. */

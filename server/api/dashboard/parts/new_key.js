@@ -72,12 +72,12 @@ export function NewKey({ who, edit, say }) {
       <${Field} label="Key" required value=${key} change=${setter("key")}
         placeholder=${'user/1 or ["user", 1]'} />
       ${
-    looksLikeTuple && htm`<label>
+        looksLikeTuple && htm`<label>
         <input type="checkbox" checked=${wantsTuple}
           onChange=${() => edit.change({ wantsTuple: !wantsTuple })} />
         ${" "}Deno KV tuple
       </label>`
-  }
+      }
       <label class="field">
         <span class="soft small">Value</span>
         <textarea class="mono" rows="8" spellcheck=${false} value=${text}

@@ -10,13 +10,14 @@ import { ago, bytes, count, duration, many, percent, unknown } from "../core/wor
 import { figures, Table } from "./table.js";
 
 /** Parts of a whole side by side: `{ name, size }`, by the names of the style sheet. */
-export const Bar = ({ parts, whole, label }) =>
-  htm`<span class="bar" role="img" aria-label=${label} title=${label}>
+export const Bar = (
+  { parts, whole, label },
+) => htm`<span class="bar" role="img" aria-label=${label} title=${label}>
     ${
-    parts.map(({ name, size }) =>
-      htm`<i class=${name} style=${{ width: `${(size / whole) * 100}%` }} />`
-    )
-  }
+      parts.map(({ name, size }) =>
+        htm`<i class=${name} style=${{ width: `${(size / whole) * 100}%` }} />`
+      )
+    }
   </span>`;
 
 /** The disk of a node: newest values, old versions, and all else that is on it. */
@@ -37,8 +38,7 @@ function describe({ role, zone, draining, threadCount }) {
   return words.filter(Boolean).map((word) => ` ${word}`).join(",");
 }
 
-const showName = (node) =>
-  htm`<i class=${`dot ${node.alive ? "" : "away"}`} />
+const showName = (node) => htm`<i class=${`dot ${node.alive ? "" : "away"}`} />
     <a href=${linkTo("cluster", node.name)}><b>${node.name}</b></a>
     <span class="soft small wide">${describe(node)}</span>`;
 
@@ -83,8 +83,8 @@ export function NodeTable({ nodes, most = Infinity, hasVersions = false }) {
     <${Table} columns=${hasVersions ? [...columns, versionColumn] : columns} rows=${shown}
       nameOf=${(node) => node.name} />
     ${
-    rest > 0 && htm`<p class="rest">
+      rest > 0 && htm`<p class="rest">
       <a href="#/cluster">${many(rest, "more node")}</a>
     </p>`
-  }`;
+    }`;
 }

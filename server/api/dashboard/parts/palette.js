@@ -82,19 +82,20 @@ export function Palette({ who, names, nodes, close, changeTheme }) {
       value=${text} onInput=${type} onKeyDown=${press} />
     <ul id="found" role="listbox" aria-label="Results">
       ${
-    actions.map((action, place) =>
-      htm`<li id=${`found-${place}`} role="option" aria-selected=${place === index}
+        actions.map((
+          action,
+          place,
+        ) => htm`<li id=${`found-${place}`} role="option" aria-selected=${place === index}
           onMouseMove=${() => setIndex(place)} onClick=${() => run(action)}>
           <${Icon} name=${action.icon} />
           <span class=${action.kind === "key" ? "mono" : ""}>${action.title}</span>
           <span class="soft small">${action.kind}</span>
-        </li>`
-    )
-  }
+        </li>`)
+      }
       ${
-    actions.every(({ kind }) => kind === "search") && htm`<li
+        actions.every(({ kind }) => kind === "search") && htm`<li
         class="soft">No matches by prefix</li>`
-  }
+      }
     </ul>
   <//>`;
 }

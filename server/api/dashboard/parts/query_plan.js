@@ -37,8 +37,8 @@ function CreateIndex({ index, rerun, say }) {
     ? htm`<b role="status">Building the index${job && `: ${tellJob(job).detail}`}</b>`
     : htm`<button onClick=${create}
       title=${`${index.fields} under ${
-      showKey(index.prefix) || "all keys"
-    }`}>Create index</button>`;
+        showKey(index.prefix) || "all keys"
+      }`}>Create index</button>`;
 }
 
 /** `source` is an explanation or the details of an error. */

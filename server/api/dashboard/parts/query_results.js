@@ -92,8 +92,7 @@ export function EntryResults(
     {
       title: "Key",
       kind: "cell",
-      show: ({ entry }) =>
-        htm`<a class="mono link"
+      show: ({ entry }) => htm`<a class="mono link"
         href=${linkTo("keys", nameOf(entry))}>${showKey(nameOf(entry))}</a>`,
       total: valueTotal || fieldColumns.some(({ total }) => total)
         ? hasMore ? `Total of these ${count(rows.length)}` : "Total"
@@ -123,14 +122,14 @@ export function EntryResults(
   }>
     ${isCut && htm`<p class="soft small">Filtered by token permissions</p>`}
     ${
-    paths.length > columnCountMax && htm`<p class="soft small">
+      paths.length > columnCountMax && htm`<p class="soft small">
       Showing ${columnCountMax} of ${count(paths.length)} fields. Select fields to see others.
     </p>`
-  }
+    }
     ${
-    rows.length > 0 && htm`<${Table} columns=${columns} rows=${rows}
+      rows.length > 0 && htm`<${Table} columns=${columns} rows=${rows}
       nameOf=${({ entry }) => nameOf(entry)} />`
-  }
+    }
     ${children}
   <//>`;
 }

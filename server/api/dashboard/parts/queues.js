@@ -43,7 +43,7 @@ export function Queues({ query, who, isStandby, say }) {
       ${value?.more && link("More queues", to({ after: value.queues.at(-1).name }))}
     <//>
     ${
-    queue && htm`<${Jobs} key=${queue} query=${query} say=${say} onChange=${refresh}
+      queue && htm`<${Jobs} key=${queue} query=${query} say=${say} onChange=${refresh}
       isReadOnly=${isStandby || !may(who, "write", `${queue}/`)} />`
-  }`;
+    }`;
 }

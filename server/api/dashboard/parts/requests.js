@@ -29,10 +29,10 @@ function ShortListing({ rows, ...rest }) {
   const [isWhole, setWhole] = useState(false);
   return htm`<${Listing} rows=${isWhole ? rows : rows?.slice(0, shortCount)} ...${rest} />
     ${
-    rows?.length > shortCount && htm`<button class="bare" onClick=${() => setWhole(!isWhole)}>
+      rows?.length > shortCount && htm`<button class="bare" onClick=${() => setWhole(!isWhole)}>
       ${isWhole ? "Show fewer" : `Show all ${rows.length}`}
     </button>`
-  }`;
+    }`;
 }
 
 const toneOf = (status) => status >= 500 ? "critical" : status === 429 ? "warning" : "other";
@@ -93,8 +93,9 @@ const loadColumns = [
   {
     title: "Request",
     kind: "request",
-    show: ({ operation, shape, advice }) =>
-      htm`<code><span class="soft">${operation}</span> ${visible(shape)}</code>
+    show: (
+      { operation, shape, advice },
+    ) => htm`<code><span class="soft">${operation}</span> ${visible(shape)}</code>
         ${advice && htm`<p class="small"><i class="dot warning" /> ${visible(advice)}</p>`}`,
   },
   figures("Cost", ({ share }) => percent(share)),
@@ -118,10 +119,10 @@ export function Load() {
         empty=${remark("No requests.")} />
     <//>
     ${
-    value?.isOwnOnly && htm`<${Section} title="Your slow requests" end="last hour">
+      value?.isOwnOnly && htm`<${Section} title="Your slow requests" end="last hour">
       <${SlowListing} rows=${value.slow} />
     <//>`
-  }`;
+    }`;
 }
 
 /** Requires admin permission on all keys. */

@@ -60,24 +60,25 @@ function Plates({ shards, nodes, chosen, choose, highlight }) {
   };
   return htm`<g class="plates">
     ${
-    shards.map((shard, index) =>
-      htm`<g tabindex=${index === 0 ? 0 : -1} role="button"
+      shards.map((shard, index) => htm`<g tabindex=${index === 0 ? 0 : -1} role="button"
         class=${chosen === shard ? "chosen" : ""}
         aria-label=${`Shard ${shard.id}, leader: ${shard.leader ?? "none"}`}
         onMouseEnter=${() => choose(shard)} onMouseLeave=${() => choose(null)}
         onFocus=${() => choose(shard)} onBlur=${() => choose(null)}
         onKeyDown=${(event) => step(event, index)}>
         ${shard.replicas.map(plateOf(shard))}
-      </g>`
-    )
-  }
+      </g>`)
+    }
     ${
-    nodes.map((node, track) =>
-      htm`<text x=${centre - 8} y=${centre - radiusOf(track) + thickness / 2 + 4} text-anchor="end">
+      nodes.map((
+        node,
+        track,
+      ) => htm`<text x=${centre - 8} y=${
+        centre - radiusOf(track) + thickness / 2 + 4
+      } text-anchor="end">
         ${node.name.slice(-7)}
-      </text>`
-    )
-  }
+      </text>`)
+    }
   </g>`;
 }
 
@@ -127,23 +128,22 @@ export function Ring({ map, nodes, copies, highlight }) {
     map.count === 1 ? "shard" : "shards",
     copies === 1 ? "1 replica each" : `${copies} replicas each`,
   ];
-  const line = (index, y, kind) =>
-    htm`<text class=${kind} x=${centre} y=${centre + y}
+  const line = (index, y, kind) => htm`<text class=${kind} x=${centre} y=${centre + y}
       text-anchor="middle">${lines[index]}</text>`;
   return htm`<figure>
     <svg class="ring" viewBox=${`0 0 ${size} ${size}`} role="group" aria-label="The hash ring">
       ${
-    map.bins ? htm`<${Bins} bins=${map.bins} />` : htm`<${Plates} shards=${map.shards}
+        map.bins ? htm`<${Bins} bins=${map.bins} />` : htm`<${Plates} shards=${map.shards}
         nodes=${nodes} chosen=${current} choose=${choose} highlight=${highlight} />`
-  }
+      }
       ${line(0, -6, "middle")}${line(1, 13)}${line(2, 29)}
     </svg>
     <figcaption class="key">
       ${
-    explainColours(map).filter(Boolean).map(([name, meaning]) =>
-      htm`<span><i class=${name} />${meaning}</span>`
-    )
-  }
+        explainColours(map).filter(Boolean).map(([name, meaning]) =>
+          htm`<span><i class=${name} />${meaning}</span>`
+        )
+      }
     </figcaption>
   </figure>`;
 }

@@ -19,11 +19,11 @@ export function useSeries() {
   );
   const choice = htm`<span class="choice" role="group" aria-label="Window">
     ${
-    Object.entries(windows).map(([name, title]) =>
-      htm`<button aria-pressed=${name === window} onClick=${() =>
-        setWindow(name)}>${title}</button>`
-    )
-  }
+      Object.entries(windows).map(([name, title]) =>
+        htm`<button aria-pressed=${name === window} onClick=${() =>
+          setWindow(name)}>${title}</button>`
+      )
+    }
   </span>`;
   const times = value?.columns.getsPerSecond.map((_, index) =>
     (Date.parse(value.start) + index * value.stepMs) / 1000

@@ -15,11 +15,11 @@ export const figures = (title, show, kind = "") => ({ title, show, kind: `number
 
 /** `nameOf` tells rows apart; `titles` false leaves the head to screen readers. */
 export function Table({ columns, rows, nameOf = (row) => row.id, titles = true }) {
-  const head = columns.map(({ title, kind = "", sort, sorted }) =>
-    htm`<th class=${kind} aria-sort=${sorted}>
+  const head = columns.map((
+    { title, kind = "", sort, sorted },
+  ) => htm`<th class=${kind} aria-sort=${sorted}>
       ${sort ? htm`<button onClick=${sort}>${title}${arrows[sorted]}</button>` : title}
-    </th>`
-  );
+    </th>`);
   const cells = (row) =>
     columns.map(({ kind = "", show }) => htm`<td class=${kind}>${show(row)}</td>`);
   return htm`<div class="scroll" tabindex="0">
@@ -27,14 +27,12 @@ export function Table({ columns, rows, nameOf = (row) => row.id, titles = true }
       <thead class=${titles ? "" : "hidden"}><tr>${head}</tr></thead>
       <tbody>${rows.map((row) => htm`<tr key=${nameOf(row)}>${cells(row)}</tr>`)}</tbody>
       ${
-    columns.some(({ total }) => total) && htm`
+        columns.some(({ total }) => total) && htm`
         <tfoot><tr>${
-      columns.map(({ kind = "", total }) =>
-        htm`<td
-          class=${kind}>${total}</td>`
-      )
-    }</tr></tfoot>`
-  }
+          columns.map(({ kind = "", total }) => htm`<td
+          class=${kind}>${total}</td>`)
+        }</tr></tfoot>`
+      }
     </table>
   </div>`;
 }

@@ -39,20 +39,20 @@ export function TimeSlider({ from, to, time, change, spans, marks, label, end = 
   return htm`<div class=${`slider ${time === null ? "" : "away"}`}>
     <div class="track">
       ${
-    spans.map((span) => {
-      const place = { left: percent(span.from - from), width: percent(span.to - span.from) };
-      return htm`<i class=${`span ${span.kind}`} style=${place} />`;
-    })
-  }
+        spans.map((span) => {
+          const place = { left: percent(span.from - from), width: percent(span.to - span.from) };
+          return htm`<i class=${`span ${span.kind}`} style=${place} />`;
+        })
+      }
       ${
-    marks.map((mark) =>
-      htm`<i class=${`tick ${mark.kind}`} style=${{ left: percent(mark.time - from) }} />`
-    )
-  }
+        marks.map((mark) =>
+          htm`<i class=${`tick ${mark.kind}`} style=${{ left: percent(mark.time - from) }} />`
+        )
+      }
       <i class="handle" style=${{ left: percent(shown - from) }}>
         <b style=${{ translate: `-${percent(shown - from)}` }}>${
-    time === null ? end : say(time)
-  }</b>
+          time === null ? end : say(time)
+        }</b>
       </i>
     </div>
     <input type="range" min="0" max=${steps} step="1" aria-label=${label}

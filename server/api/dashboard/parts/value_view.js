@@ -56,13 +56,13 @@ export function ValueView({ version, before, lastValue, hidesRemoved, label = "V
   return htm`<div>
     ${isGone && htm`<${Absence} version=${version} />`}
     ${
-    shown.valueBase64 !== undefined && htm`<p class="soft small">
+      shown.valueBase64 !== undefined && htm`<p class="soft small">
       ${bytes(sizeOfBase64(shown.valueBase64))} ${
-      isBinary(shown) ? "of binary data. The first bytes are shown." : "shown as text."
-    }
+        isBinary(shown) ? "of binary data. The first bytes are shown." : "shown as text."
+      }
       <button class="bare" onClick=${() => saveValue(shown)}>Download all</button>
     </p>`
-  }
+    }
     <pre class=${`value ${isGone ? "faint" : ""}`} tabindex="0" role="region" aria-label=${label}>
       ${some.map((line) => htm`<${Line} ...${line} isWhole=${isWhole} />`)}
     </pre>

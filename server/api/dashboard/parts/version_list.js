@@ -8,18 +8,17 @@ import { htm } from "../core/view.js";
 import { ago } from "../core/words.js";
 
 /** `versions` are newest first; `index` is the one that is shown. */
-export const VersionList = ({ versions, index, choose }) =>
-  htm`<ol class="versions" aria-label="Versions">
+export const VersionList = (
+  { versions, index, choose },
+) => htm`<ol class="versions" aria-label="Versions">
     ${
-    versions.map((version, place) =>
-      htm`<li key=${version.versionstamp}>
+      versions.map((version, place) => htm`<li key=${version.versionstamp}>
         <button aria-current=${place === index} onClick=${() => choose(place)}>
           <b>${summarise(versions[place + 1], version)}</b>
           <span class="soft small">${version.token || version.node || version.op}${
-        version.cluster && ` in ${version.cluster}`
-      }, ${ago(version.originTime ?? version.time)}</span>
+            version.cluster && ` in ${version.cluster}`
+          }, ${ago(version.originTime ?? version.time)}</span>
         </button>
-      </li>`
-    )
-  }
+      </li>`)
+    }
   </ol>`;

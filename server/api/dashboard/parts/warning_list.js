@@ -17,8 +17,7 @@ export function useWarnings() {
   return warnings.at(location.hash);
 }
 
-const show = ({ code, text }) =>
-  htm`<div class="notice" role="alert" key=${text}>
+const show = ({ code, text }) => htm`<div class="notice" role="alert" key=${text}>
     <i class="dot warning" />
     <span><b>Warning:</b> ${text} <code class="soft">${code}</code></span>
     <button class="bare" onClick=${() => warnings.dismiss(text)}>Dismiss</button>

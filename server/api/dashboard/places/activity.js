@@ -29,9 +29,9 @@ function EventSection({ events }) {
   return htm`<${Section} title="Events" end="outages, elections, membership and backups">
     <${Events} events=${events} most=${isWhole ? eventCountMax : shortEventCount} isLong />
     ${
-    !isWhole && gather(events).length > shortEventCount &&
-    htm`<button class="bare" onClick=${() => setWhole(true)}>Show older events</button>`
-  }
+      !isWhole && gather(events).length > shortEventCount &&
+      htm`<button class="bare" onClick=${() => setWhole(true)}>Show older events</button>`
+    }
   <//>`;
 }
 
@@ -46,35 +46,35 @@ export function Activity({ isAdmin }) {
   return htm`
     <${Headline} title=${runningCount > 0 ? `${many(runningCount, "job")} running` : "Activity"}>
       ${
-    isAdmin
-      ? "Load, errors, slow requests, hot keys and events of the whole cluster."
-      : "Failed requests, your load and hot keys. Details and events require admin permission on all keys."
-  }
+        isAdmin
+          ? "Load, errors, slow requests, hot keys and events of the whole cluster."
+          : "Failed requests, your load and hot keys. Details and events require admin permission on all keys."
+      }
     <//>
     ${
-    series.columns
-      ? htm`<${FailureChart} series=${series} marks=${leaderMarks(events, "new leader")}>
+      series.columns
+        ? htm`<${FailureChart} series=${series} marks=${leaderMarks(events, "new leader")}>
         ${series.choice}
       <//>`
-      : htm`<p class="soft" style="height: 182px">${series.problem?.message}</p>`
-  }
+        : htm`<p class="soft" style="height: 182px">${series.problem?.message}</p>`
+    }
     <div class="stack load"><${Load} /></div>
     <div class=${isAdmin ? "columns" : ""}>
       ${
-    isAdmin && htm`<div class="stack">
+        isAdmin && htm`<div class="stack">
         <${Requests} />
         ${events.length > 0 && htm`<${EventSection} events=${events} />`}
       </div>`
-  }
+      }
       <div class="stack"><${HotKeys} /></div>
     </div>
     ${
-    jobs.length > 0 && htm`<${Section} title="Manually started jobs">
+      jobs.length > 0 && htm`<${Section} title="Manually started jobs">
       ${
-      jobs.slice(0, runningCount + endedCountMax).map((job) =>
-        htm`<${Job} key=${job.id} job=${job} />`
-      )
-    }
+        jobs.slice(0, runningCount + endedCountMax).map((job) =>
+          htm`<${Job} key=${job.id} job=${job} />`
+        )
+      }
     <//>`
-  }`;
+    }`;
 }

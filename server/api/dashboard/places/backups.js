@@ -27,8 +27,7 @@ const columns = [
 
 const unknownWindow = { state: "unknown", spans: [], threats: [] };
 
-const NoBackup = ({ say }) =>
-  htm`
+const NoBackup = ({ say }) => htm`
     <${Headline} title="Backups are not configured">
       If the disks are lost, so is the data. For point-in-time recovery, start the nodes with an
       archive in a directory or an S3-compatible store:
@@ -58,16 +57,16 @@ function Summary({ archive, window, job }) {
     : `The last test restore ${lastDrill.passed ? "passed" : "failed"} ${ago(lastDrill.time)}.`;
   return htm`<${Headline} title=${title}>
     ${
-    waiting && htm`<span
+      waiting && htm`<span
       class=${archive.phase === "waiting" ? "warning" : ""}>${titleOf(waiting)}. </span>`
-  }
+    }
     ${window.threats.map((threat) => htm`<span class="warning">${titleOf(threat)}. </span>`)}
     ${job?.waiting && htm`<span class="warning">A backup waits: ${job.waiting}. </span>`}
     ${
-    rpoMs !== null && window.state !== "threatened" && (rpoMs === 0
-      ? "All writes are archived. "
-      : `Losing all nodes now would lose the last ${duration(rpoMs)} of writes. `)
-  }
+      rpoMs !== null && window.state !== "threatened" && (rpoMs === 0
+        ? "All writes are archived. "
+        : `Losing all nodes now would lose the last ${duration(rpoMs)} of writes. `)
+    }
     ${isProtected && drill}
   <//>`;
 }
@@ -106,20 +105,20 @@ function Reach({ answer, say }) {
       label="Recovery target time" />
     <p class=${isInGap ? "warning" : "soft"}>
       ${
-    isInGap
-      ? "This time lies in a gap of the archive, and cannot be restored."
-      : time === null
-      ? "Drag to select a point in time. The command restores into a new directory and does not change the cluster."
-      : htm`Restores to <b
+        isInGap
+          ? "This time lies in a gap of the archive, and cannot be restored."
+          : time === null
+          ? "Drag to select a point in time. The command restores into a new directory and does not change the cluster."
+          : htm`Restores to <b
           class="then">${date(time)}</b> into a new directory. The cluster is not changed.`
-  }
+      }
     </p>
     ${
-    !isInGap && htm`<${Command} say=${say}
+      !isInGap && htm`<${Command} say=${say}
       text=${`ankylo restore --from ${
-      shellWord(answer.url ?? answer.target)
-    } --to ${moment} --data-dir ./restored`} />`
-  }`;
+        shellWord(answer.url ?? answer.target)
+      } --to ${moment} --data-dir ./restored`} />`
+    }`;
 }
 
 function Archive({ archive, say }) {
@@ -139,11 +138,11 @@ function Archive({ archive, say }) {
     ${hasReach && htm`<${Reach} answer=${answer} say=${say} />`}
     <div class="deed"><${Deeds} target=${target} say=${say} /></div>
     ${
-    answer && htm`<${Section} title="Backups" end=${target}>
+      answer && htm`<${Section} title="Backups" end=${target}>
       <${Table} columns=${columns} rows=${answer.backups.toReversed()}
         nameOf=${({ name }) => name} />
     <//>`
-  }`;
+    }`;
 }
 
 export function Backups({ overview, say }) {

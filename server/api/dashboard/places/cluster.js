@@ -18,18 +18,17 @@ import { attempt } from "../core/actions.js";
 /** A fleet by zones, where a table would be a wall: one button for each node. */
 function Fleet({ nodes, chosen }) {
   const zones = Object.groupBy(nodes, (node) => node.zone);
-  const show = (node) =>
-    htm`<button class=${node.alive ? "" : "away"} aria-pressed=${node === chosen}
+  const show = (
+    node,
+  ) => htm`<button class=${node.alive ? "" : "away"} aria-pressed=${node === chosen}
       title=${node.alive ? `leads ${count(node.leadsCount)} shards` : "down"}
       onClick=${() => go("cluster", node === chosen ? "" : node.name)}>
       ${node.name.split("-").at(-1)}
     </button>`;
-  return Object.keys(zones).sort().map((zone) =>
-    htm`<div class="zone">
+  return Object.keys(zones).sort().map((zone) => htm`<div class="zone">
       <span class="soft">${zone ? `Zone ${zone}` : "No zone"}</span>
       <div class="fleet">${zones[zone].map(show)}</div>
-    </div>`
-  );
+    </div>`);
 }
 
 const states = {
@@ -86,10 +85,10 @@ function NodeDeeds({ node, isAdmin, say }) {
     <b>${node.name}</b><a href=${node.url}>${node.url}</a>
     <button disabled=${isOff || node.draining} onClick=${lead}>Make leader</button>
     ${
-    node.draining
-      ? htm`<button disabled=${isOff} onClick=${undrain}>Undrain</button>`
-      : htm`<button disabled=${isOff} onClick=${drain}>Drain</button>`
-  }
+      node.draining
+        ? htm`<button disabled=${isOff} onClick=${undrain}>Undrain</button>`
+        : htm`<button disabled=${isOff} onClick=${drain}>Drain</button>`
+    }
     <a class="end" href="#/cluster">Close</a>
   </div>`;
 }
@@ -107,31 +106,31 @@ export function Cluster({ place, overview, isAdmin, say }) {
     <${Headline} title="Cluster">
       ${many(nodes.length, "node")} ${nodes.length === 1 ? "stores" : "store"}
       ${" "}${many(shards.count, "shard")}, ${copies} each. Metadata leader: ${
-    metaLeader ?? "none"
-  }.${leaders && ` Shard leaders are ${leaders.layout}: ${leaders.reason}.`}
+        metaLeader ?? "none"
+      }.${leaders && ` Shard leaders are ${leaders.layout}: ${leaders.reason}.`}
     <//>
     ${chosen && htm`<${NodeDeeds} node=${chosen} isAdmin=${isAdmin} say=${say} />`}
     <div class="columns">
       <div>
         ${
-    isSmall
-      ? htm`<${NodeTable} nodes=${nodes} hasVersions />`
-      : htm`<${Fleet} nodes=${nodes} chosen=${chosen} />`
-  }
+          isSmall
+            ? htm`<${NodeTable} nodes=${nodes} hasVersions />`
+            : htm`<${Fleet} nodes=${nodes} chosen=${chosen} />`
+        }
         <br />
         <${Section} title="Shards" end=${isCut && `the ${worst.shards.length} least healthy`}>
           ${
-    worst && htm`
+            worst && htm`
             <${Table} columns=${shardColumns} rows=${worst.shards} />`
-  }
+          }
         <//>
         <${Settings} values=${settings?.values} />
       </div>
       <div>
         ${
-    map && htm`
+          map && htm`
           <${Ring} map=${map} nodes=${nodes} copies=${shards.copies} highlight=${chosen?.name} />`
-  }
+        }
       </div>
     </div>`;
 }

@@ -159,18 +159,17 @@ function Title({ name, at, version }) {
 }
 
 /** The way through the past; `move` takes a time or null for now. */
-const Steps = ({ at, marks, from, to, move }) =>
-  htm`
+const Steps = ({ at, marks, from, to, move }) => htm`
     <button class="bare" data-key="[" onClick=${() => move(nextMark(marks, at ?? to, -1) ?? from)}>
       ← Older
     </button>
     <button class="bare" data-key="]" disabled=${at === null}
       onClick=${() => move(nextMark(marks, at ?? to, 1) ?? null)}>Newer →</button>
     ${
-    at !== null && htm`
+      at !== null && htm`
       <b class="then">As of ${ago(at)}</b>
       <button data-key="n" onClick=${() => move(null)}>Back to now <kbd>N</kbd></button>`
-  }
+    }
     <span class="space" />`;
 
 /** The buttons above a value: the way through its past, and the changes to it. */
@@ -186,26 +185,26 @@ function Deeds(
   return htm`<div class="deeds">
     <${Steps} at=${at} move=${move} ...${view} />
     ${
-    hasValue && htm`
+      hasValue && htm`
       <button class="bare wide" data-key="d" onClick=${() => showChanges(!showsChanges)}>
         ${showsChanges ? "Hide" : "Show"} changes
       </button>`
-  }
+    }
     ${
-    lastValue && (index > 0 || !hasValue) && htm`
+      lastValue && (index > 0 || !hasValue) && htm`
       <button class="main" data-key="r" disabled=${isReadOnly} onClick=${bringBack}>
         ${versions[0].op === "set" ? "Restore this version" : "Undelete"} <kbd>R</kbd>
       </button>`
-  }
-    ${
-    isNow && hasValue && htm`
-      ${
-      isEditable(version) && htm`
-        <button disabled=${isReadOnly} onClick=${editValue}>Edit</button>`
     }
+    ${
+      isNow && hasValue && htm`
+      ${
+        isEditable(version) && htm`
+        <button disabled=${isReadOnly} onClick=${editValue}>Edit</button>`
+      }
       <button disabled=${isReadOnly} onClick=${editTtl}>Set TTL</button>
       <button data-key="x" disabled=${isReadOnly} onClick=${deeds.remove}>Delete</button>`
-  }
+    }
   </div>`;
 }
 
@@ -269,18 +268,18 @@ function OneKey({ name, at, chosen, isAlone, isReadOnly, say }) {
     <${LockHolder} name=${name} version=${version} />
     <${ConflictNotice} name=${name} />
     ${
-    !form && htm`
+      !form && htm`
       <${TimeSlider} from=${from} to=${to} time=${at} change=${move} marks=${view.marks}
         spans=${findSpans(view)} label="Point in time to show" />
       <${Deeds} view=${view} at=${at} move=${move} deeds=${deeds} isReadOnly=${isReadOnly}
         editValue=${editValue} editTtl=${editTtl} showsChanges=${showsChanges}
         showChanges=${showChanges} />`
-  }
+    }
     <div class="key-body">
       ${
-    form || htm`<${ValueView} version=${version} before=${before}
+        form || htm`<${ValueView} version=${version} before=${before}
         lastValue=${view.lastValue} />`
-  }
+      }
       <${VersionList} versions=${versions} index=${index} choose=${choose} />
     </div>
   </article>`;
@@ -326,10 +325,10 @@ function Hint({ at, say }) {
       which shows who changed it and lets you restore an earlier value.</p>
     <p>To find a deleted key, browse the keys as of
       ${
-    Object.entries(moments).map(([name, ms]) =>
-      htm` <button onClick=${() => move(Date.now() - ms)}>${name}</button>`
-    )
-  } ago.</p>
+        Object.entries(moments).map(([name, ms]) =>
+          htm` <button onClick=${() => move(Date.now() - ms)}>${name}</button>`
+        )
+      } ago.</p>
   </div>`;
 }
 
@@ -342,32 +341,32 @@ export function Keys({ place, who, overview, say }) {
   return htm`<div class=${`keys ${name ? "has-key" : ""}`}>
     ${!name && htm`<h1 class="hidden">Keys</h1>`}
     ${
-    isAlone && htm`<p class="notice">
+      isAlone && htm`<p class="notice">
       There is no leader, so this data is read locally from ${overview.node} and may be stale.
     </p>`
-  }
+    }
     <${KeyTree} chosen=${place.rest} at=${at} isAlone=${isAlone}>
       ${
-    !overview.standby && maySome(who, "write") && htm`<button
+        !overview.standby && maySome(who, "write") && htm`<button
         onClick=${() => creation.begin({})}>New key</button>`
-  }
+      }
       <${SearchBox} search=${place.query.search} at=${place.query.at} />
     <//>
     ${creation.draft && htm`<${NewKey} who=${who} say=${say} edit=${creation} />`}
     ${
-    name && !may(who, "read", name)
-      ? htm`<${Message} name=${name}>The token may not read <code>${showKey(name)}</code>. It has ${
-        rightsInWords(who)
-      }.<//>`
-      : name
-      ? htm`<${name === "." || name === ".." ? DotKey : OneKey} key=${name} name=${name} at=${at}
+      name && !may(who, "read", name)
+        ? htm`<${Message} name=${name}>The token may not read <code>${
+          showKey(name)
+        }</code>. It has ${rightsInWords(who)}.<//>`
+        : name
+        ? htm`<${name === "." || name === ".." ? DotKey : OneKey} key=${name} name=${name} at=${at}
         chosen=${place.query.version}
         isAlone=${isAlone} isReadOnly=${Boolean(overview.standby) || !may(who, "write", name)}
         say=${say} />`
-      : place.query.search
-      ? htm`<${SearchResults} key=${`${at} ${place.query.search}`} search=${place.query.search}
+        : place.query.search
+        ? htm`<${SearchResults} key=${`${at} ${place.query.search}`} search=${place.query.search}
         at=${place.query.at} isAlone=${isAlone} />`
-      : htm`<${Hint} at=${at} say=${say} />`
-  }
+        : htm`<${Hint} at=${at} say=${say} />`
+    }
   </div>`;
 }

@@ -26,18 +26,18 @@ function Verdict({ overview: { verdict = missingVerdict } }) {
   </div>`;
 }
 
-const Problem = ({ problem }) =>
-  htm`<li>
+const Problem = ({ problem }) => htm`<li>
     <b>${problem.detail}.</b>
     ${
-    problem.runbook &&
-    htm`<span>${problem.nextStep}. Runbook: <code>${problem.runbook}</code></span>`
-  }
+      problem.runbook &&
+      htm`<span>${problem.nextStep}. Runbook: <code>${problem.runbook}</code></span>`
+    }
   </li>`;
 
 /** The problems, each with its next step. */
-const Todo = ({ problems }) =>
-  htm`<ul class=${`todo ${problems[0].severity}`} aria-label="Problems">
+const Todo = (
+  { problems },
+) => htm`<ul class=${`todo ${problems[0].severity}`} aria-label="Problems">
     ${problems.map((problem) => htm`<${Problem} problem=${problem} />`)}
   </ul>`;
 
@@ -57,16 +57,14 @@ function Questions({ overview, who, isAdmin }) {
   );
   return htm`<div class="questions">
     ${
-    answerQuestions({ ...overview, counted, statistics }).map((
-      { question, answer, tone, detail, place },
-    ) =>
-      htm`<a href=${placeNames.includes(place) ? `#/${place}` : undefined}>
+      answerQuestions({ ...overview, counted, statistics }).map((
+        { question, answer, tone, detail, place },
+      ) => htm`<a href=${placeNames.includes(place) ? `#/${place}` : undefined}>
         <span class="soft small">${question}</span>
         <b class=${tone}>${answer}</b>
         <span class="soft small">${detail}</span>
-      </a>`
-    )
-  }
+      </a>`)
+    }
   </div>`;
 }
 
@@ -130,9 +128,9 @@ export function Overview({ overview, who, isAdmin }) {
       <div>${map && htm`<${Ring} map=${map} nodes=${nodes} copies=${shards.copies} />`}</div>
       <${Section} title="Nodes"><${NodeTable} nodes=${nodes} most=${5} /><//>
       ${
-    isAdmin && htm`<${Section} title="Recent events" end=${htm`<a href="#/activity">All</a>`}>
+        isAdmin && htm`<${Section} title="Recent events" end=${htm`<a href="#/activity">All</a>`}>
         <${Events} events=${events} most=${5} />
       <//>`
-  }
+      }
     </div>`;
 }

@@ -81,10 +81,10 @@ function QueryForm({ query, run }) {
     <div class="fields summary">
       <${Field} label="Group by" placeholder="no grouping" ...${bind("group")} />
       ${
-    Object.entries(totalTitles).map(([kind, title]) =>
-      htm`<${Field} label=${`${title} of`} placeholder="no fields" ...${bind(kind)} />`
-    )
-  }
+        Object.entries(totalTitles).map(([kind, title]) =>
+          htm`<${Field} label=${`${title} of`} placeholder="no fields" ...${bind(kind)} />`
+        )
+      }
     </div>
     <div class="fields">
       <button class="main">Run query</button>
@@ -127,23 +127,23 @@ function Results({ query, run, ...rest }) {
   useEffect(() => void load(), []);
   return htm`
     ${
-    groups && htm`<${GroupResults} groups=${groups} fields=${fields} overall=${overall}
+      groups && htm`<${GroupResults} groups=${groups} fields=${fields} overall=${overall}
       isCut=${isCut} />`
-  }
+    }
     ${
-    entries && htm`<${EntryResults} entries=${entries} total=${overall?.count}
+      entries && htm`<${EntryResults} entries=${entries} total=${overall?.count}
       hasMore=${Boolean(cursor)} isCut=${isCut}
       order=${tightenList(query.order)} sortBy=${(order) => run({ ...query, order })} path=${path}
       say=${rest.say}>
       ${cursor && htm`<button disabled=${isBusy} onClick=${load}>Show more</button>`}
     <//>`
-  }
+    }
     ${explanation && htm`<${QueryPlan} explanation=${explanation} ...${rest} />`}
     ${isBusy && htm`<p class="soft" role="status">Running …</p>`}
     ${
-    problem && htm`<p class="critical" role="alert">${problem.message}</p>
+      problem && htm`<p class="critical" role="alert">${problem.message}</p>
       <${Advice} source=${problem.details} ...${rest} />`
-  }`;
+    }`;
 }
 
 export function Query({ place: { query }, who, isAdmin, overview, say }) {
@@ -162,12 +162,12 @@ export function Query({ place: { query }, who, isAdmin, overview, say }) {
     <div class="stack">
       <${QueryForm} query=${query} run=${run} />
       ${
-    query.run && (maySome(who, "read", prefixOf(query))
-      ? htm`<${Results} key=${`${runCount} ${path}`} query=${query} run=${run} rerun=${rerun}
+        query.run && (maySome(who, "read", prefixOf(query))
+          ? htm`<${Results} key=${`${runCount} ${path}`} query=${query} run=${run} rerun=${rerun}
           say=${say}
           canIndex=${isAdmin && !overview.standby} />`
-      : htm`<p class="critical"
+          : htm`<p class="critical"
           role="alert">The token may not read this prefix. It has ${rightsInWords(who)}.</p>`)
-  }
+      }
     </div>`;
 }

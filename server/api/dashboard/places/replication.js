@@ -18,16 +18,17 @@ import { figures, Table } from "../parts/table.js";
 const pageSize = 10;
 const directions = { both: "two-way", in: "inbound", out: "outbound" };
 
-const showState = ({ state, copies, detail, reason, firstCopy }) =>
-  htm`<i class=${`dot ${
-    !firstCopy && (state === "running" || state === "copying") ? "" : "warning"
-  }`} />${state}
+const showState = (
+  { state, copies, detail, reason, firstCopy },
+) => htm`<i class=${`dot ${
+  !firstCopy && (state === "running" || state === "copying") ? "" : "warning"
+}`} />${state}
     ${copies.map(({ direction, progress }) => `, ${percent(progress)} ${directions[direction]}`)}
     <div class="soft small">${detail ?? reason}</div>
     ${
-    firstCopy &&
-    htm`<div class="small">First copy incomplete: this cluster serves no data yet</div>`
-  }`;
+      firstCopy &&
+      htm`<div class="small">First copy incomplete: this cluster serves no data yet</div>`
+    }`;
 
 const showReceived = ({ direction, receivedUpTo }) => {
   if (receivedUpTo) {
@@ -60,12 +61,11 @@ function Links({ say }) {
   return htm`<${Section} title="Links" end=${value?.name && `This cluster is ${value.name}`}>
     ${problem && htm`<p class="notice">${problem.message}</p>`}
     ${
-    value && (value.links.length > 0
-      ? htm`<${Table} columns=${linkColumns} rows=${value.links} nameOf=${({ name }) =>
-        name} />`
-      : htm`<p class="soft">There are no links. To replicate with another cluster, run:</p>
+      value && (value.links.length > 0
+        ? htm`<${Table} columns=${linkColumns} rows=${value.links} nameOf=${({ name }) => name} />`
+        : htm`<p class="soft">There are no links. To replicate with another cluster, run:</p>
         <${Command} say=${say} text="ankylo link add west https://west.example:4512 --as east" />`)
-  }
+    }
   <//>`;
 }
 
@@ -84,20 +84,21 @@ export function Replication({ place, who, isAdmin, overview, say }) {
       <${Section} title=${key ? `Conflicts on ${showKey(key)}` : "Conflicts"} end=${end}>
         ${problem && htm`<p class="notice">${problem.message}</p>`}
         ${
-    value?.conflicts.length === 0 && htm`<p
+          value?.conflicts.length === 0 && htm`<p
           class="soft">No ${cursor && "more "}unresolved conflicts.</p>`
-  }
+        }
         ${
-    value?.conflicts.map((conflict, at) =>
-      htm`<${Conflict} key=${conflict.id} conflict=${conflict} number=${at + 1}
+          value?.conflicts.map((
+            conflict,
+            at,
+          ) => htm`<${Conflict} key=${conflict.id} conflict=${conflict} number=${at + 1}
             refresh=${refresh} say=${say}
-            isReadOnly=${Boolean(overview.standby) || !may(who, "write", nameOf(conflict))} />`
-    )
-  }
+            isReadOnly=${Boolean(overview.standby) || !may(who, "write", nameOf(conflict))} />`)
+        }
         ${
-    value?.cursor && htm`<button
+          value?.cursor && htm`<button
           onClick=${() => go("replication", key, { cursor: value.cursor })}>Next page</button>`
-  }
+        }
       <//>
     </div>`;
 }

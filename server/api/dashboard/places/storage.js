@@ -52,11 +52,10 @@ function Prefixes({ job, count }) {
     ];
     return htm`<${Bar} parts=${parts} whole=${whole} label=${bytes(sizeOf(prefix))} />`;
   };
-  const showName = (prefix) =>
-    htm`<a class="mono"
+  const showName = (prefix) => htm`<a class="mono"
       href=${linkTo("keys", prefix.prefix ?? "", { folder: prefix.prefix?.endsWith("/") })}>${
-      textOf(prefix) || "all others"
-    }</a>`;
+        textOf(prefix) || "all others"
+      }</a>`;
   const columns = [
     { title: "Prefix", show: showName },
     { title: "Share", kind: "most bare", show },
@@ -68,11 +67,11 @@ function Prefixes({ job, count }) {
     <button class="bare" disabled=${isRunning} onClick=${count}>Scan now</button>`;
   return htm`<${Section} title="Space by prefix" end=${end}>
     ${
-    prefixes.length > 0
-      ? htm`<${Table} columns=${columns} rows=${prefixes.slice(0, 20)} nameOf=${textOf}
+      prefixes.length > 0
+        ? htm`<${Table} columns=${columns} rows=${prefixes.slice(0, 20)} nameOf=${textOf}
         titles=${false} />`
-      : htm`<p class="soft">A scan reads all keys on this node. It does not block reads and writes.</p>`
-  }
+        : htm`<p class="soft">A scan reads all keys on this node. It does not block reads and writes.</p>`
+    }
   <//>`;
 }
 
@@ -188,20 +187,20 @@ export function Storage({ overview, say }) {
       <span><i class="other" />other files</span>
     </p>
     ${
-    own && htm`<div class="deed">
+      own && htm`<div class="deed">
       <button disabled=${isAtWork}
         onClick=${() =>
-      startVacuum({}, `VACUUM is running on ${own.name}; reads and writes continue`)}>
+          startVacuum({}, `VACUUM is running on ${own.name}; reads and writes continue`)}>
         ${isAtWork ? "VACUUM is running" : `Vacuum ${own.name} now`}
       </button>
     </div>`
-  }
+    }
     ${
-    held && kept && htm`<div class="columns">
+      held && kept && htm`<div class="columns">
       <${Prefixes} job=${report} count=${() => startReport({ report: true }, "Scan started")} />
       <${Rules} ...${kept} />
       <${Holders} ...${held} release=${release} />
     </div>`
-  }
+    }
     ${declared?.indexes.length > 0 && htm`<${Indexes} ...${declared} />`}`;
 }

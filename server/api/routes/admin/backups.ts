@@ -86,11 +86,10 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
           await archives.reassess(target).catch(ignoreArchiveError);
           const { damaged } = archives.status(target)?.window ?? {};
           const { found, observer } = damageCollector();
-          const view = await readBackups({ target, url, past, store }, {
-            damaged,
-            observer,
-            isOwn: true,
-          });
+          const view = await readBackups(
+            { target, url, past, store },
+            { damaged, observer, isOwn: true },
+          );
           if (found.length > 0) {
             await archives.reassess(target, { damaged: found }).catch(ignoreArchiveError);
           }

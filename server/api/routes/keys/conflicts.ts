@@ -181,10 +181,11 @@ export const conflictRoutes = tagged("Replication", [
       const { conflicts, hasMore, version } = await resources.memory.read({
         sizeBytesMax: resources.pageSizeBytesMax,
         read: (sizeBytesMax: number) =>
-          readsOf(exchange).read("conflicts", { range, after, limit, sizeBytesMax }, {
-            deadlineMs,
-            freshness,
-          }),
+          readsOf(exchange).read(
+            "conflicts",
+            { range, after, limit, sizeBytesMax },
+            { deadlineMs, freshness },
+          ),
         isCut: (page) => page.hasMore && page.conflicts.length < limit,
         sizeOf: (page) => sumBy(page.conflicts, sizeOf),
       });

@@ -173,15 +173,18 @@ export class CursorLeases {
     this.#slots.take(tenant);
     undo.defer(() => this.#slots.give(tenant));
     undo.defer(this.#memory.charge(tenant, openSizes.cursor));
-    const hold = await this.#context.database.hold({ kind: "cursor", owner }, {
-      version,
-      range,
-      onEnded: (isByOperator) => {
-        const lease = this.#own.get(leaseId);
-        if (lease?.list === list) this.#endOwn(lease);
-        if (isByOperator) this.#noteReleased(leaseId);
+    const hold = await this.#context.database.hold(
+      { kind: "cursor", owner },
+      {
+        version,
+        range,
+        onEnded: (isByOperator) => {
+          const lease = this.#own.get(leaseId);
+          if (lease?.list === list) this.#endOwn(lease);
+          if (isByOperator) this.#noteReleased(leaseId);
+        },
       },
-    });
+    );
     undo.defer(() => hold.release());
     // Another request may have sent the same cursor meanwhile.
     if (hold.isEnded || this.#own.has(leaseId)) return;

@@ -289,10 +289,11 @@ function* answerHistory(
     ({ value }) => warnOfUnportableJson(exchange, value, shape),
     (_, entry) => sizeOf(entry),
   );
-  return yield* jsonAnswer(exchange, { ...keyDetails(key), versions: [], ...rest }, {
-    list: "versions",
-    texts: versions.values().map((entry) => keyVersionJson(entry, shape)),
-  });
+  return yield* jsonAnswer(
+    exchange,
+    { ...keyDetails(key), versions: [], ...rest },
+    { list: "versions", texts: versions.values().map((entry) => keyVersionJson(entry, shape)) },
+  );
 }
 
 /** Returns a version as a JSON object. */

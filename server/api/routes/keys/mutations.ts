@@ -76,19 +76,19 @@ const sharedFields = {
 
 /** The fields of a mutation in a transaction. */
 export const mutationFields = {
-  op: opField(["set", "delete", "add", "min", "max", "append", "touch", "merge", "patch"], [
-    "enqueue",
-    "ack",
-    "cancel",
-  ]),
+  op: opField(
+    ["set", "delete", "add", "min", "max", "append", "touch", "merge", "patch"],
+    ["enqueue", "ack", "cancel"],
+  ),
   ...sharedFields,
 };
 
 /** The fields of an operation in a batch. */
 export const operationFields = {
-  op: opField(["get", "set", "delete", "add", "min", "max", "touch", "merge", "patch"], [
-    "enqueue",
-  ]),
+  op: opField(
+    ["get", "set", "delete", "add", "min", "max", "touch", "merge", "patch"],
+    ["enqueue"],
+  ),
   ...sharedFields,
   ifMatch: textField<Condition>("* or a versionstamp", (given) => {
     if (given === "*") return { kind: "exists" };

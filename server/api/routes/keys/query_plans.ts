@@ -134,8 +134,8 @@ export async function explanationOf(
   const catalog = await catalogOf(exchange);
   const warning = invalidJson > 0 &&
     `${invalidJson} of ${validated} values checked ${
-        invalidJson === 1 ? "is" : "are"
-      } not valid JSON, ` +
+      invalidJson === 1 ? "is" : "are"
+    } not valid JSON, ` +
       "and such values have no fields: look for NaN, comments, trailing commas or an encoding other than UTF-8";
   const remedy = advice ??
     (isWasteful(found) &&

@@ -707,8 +707,9 @@ function* buildPage(
     );
   }
   const texts = pageChunks(entries, shape, check);
-  return yield* jsonAnswer(exchange, { entries: [], cursor, versionstamp }, {
-    list: "entries",
-    texts,
-  });
+  return yield* jsonAnswer(
+    exchange,
+    { entries: [], cursor, versionstamp },
+    { list: "entries", texts },
+  );
 }

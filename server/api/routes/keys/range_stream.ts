@@ -88,15 +88,18 @@ export async function openStream(
   unanswered.defer(exchange.resources.countStream("streams", 1, openSizes.stream));
   const chunks = unanswered.use(exchange.resources.streamChunks());
   let stream: RangeStream | undefined = undefined;
-  const hold = await database.hold({ kind: "stream", owner }, {
-    version,
-    range,
-    onEnded: () =>
-      stream?.fail(
-        "version_vacuumed",
-        "its snapshot was released, by an operator or because this node's replica was replaced",
-      ),
-  });
+  const hold = await database.hold(
+    { kind: "stream", owner },
+    {
+      version,
+      range,
+      onEnded: () =>
+        stream?.fail(
+          "version_vacuumed",
+          "its snapshot was released, by an operator or because this node's replica was replaced",
+        ),
+    },
+  );
   unanswered.defer(() => hold.release());
   exchange.sawVersion(hold.version, range);
   const [type] = mediaTypes.ndjson;
@@ -112,16 +115,21 @@ export async function openStream(
     onEnd: () => parts.dispose(),
   });
   timeouts.add(stream, exchange.caller);
-  const body = new ReadableStream<Uint8Array<ArrayBuffer>>({
-    start: (controller) => stream.start(controller),
-    async pull(controller): Promise<void> {
-      // The client is not idle while it waits for the server.
-      stream.endsAtMs = Infinity;
-      await chunks.admit();
-      await exchange.resources.admitChunk(async () => chunks.count(await stream.pull(controller)));
+  const body = new ReadableStream<Uint8Array<ArrayBuffer>>(
+    {
+      start: (controller) => stream.start(controller),
+      async pull(controller): Promise<void> {
+        // The client is not idle while it waits for the server.
+        stream.endsAtMs = Infinity;
+        await chunks.admit();
+        await exchange.resources.admitChunk(async () =>
+          chunks.count(await stream.pull(controller))
+        );
+      },
+      cancel: () => stream.cancel(),
     },
-    cancel: () => stream.cancel(),
-  }, { highWaterMark: 1 });
+    { highWaterMark: 1 },
+  );
   return exchange.answer(200, type, body);
 }
 
@@ -221,10 +229,12 @@ class RangeStream implements TimeLimited {
   onTimeout(reason: TimeoutReason): void {
     if (reason === "revoked") this.#fail(problemOf(tokenEnded()).problem);
     else if (reason === "closing") this.fail("stopping", "the server is stopping");
-    else {this.fail(
+    else {
+      this.fail(
         "request_timeout",
         "the client stopped reading; read faster, list in pages, or raise --stream-idle",
-      );}
+      );
+    }
   }
 
   /** Ends the stream early. */

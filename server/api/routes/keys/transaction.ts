@@ -186,9 +186,10 @@ async function runReserved(
   }
   const isRepeatable = mutations.length === 0 && options.request === undefined;
   if (mutations.every(isPlain) && !checks.some((check) => "range" in check)) {
-    const small = await (isRepeatable
-      ? readUnmeasured(exchange, command)
-      : writeUnmeasured(exchange, { ...command, mutations }, options));
+    const small =
+      await (isRepeatable
+        ? readUnmeasured(exchange, command)
+        : writeUnmeasured(exchange, { ...command, mutations }, options));
     if (small !== undefined) {
       return small;
     }
@@ -266,12 +267,16 @@ function answerCommitted(
       (found) => warnOfUnportableJson(exchange, found, shape),
       (_, found) => sizeOf(found),
     );
-    return yield* jsonAnswer(exchange, { ok: true, versionstamp, reads: [], ...rest }, {
-      list: "reads",
-      texts: reads.values().map((found, at) =>
-        found ? entryJson(command.reads[at], found, shape) : "null"
-      ),
-    });
+    return yield* jsonAnswer(
+      exchange,
+      { ok: true, versionstamp, reads: [], ...rest },
+      {
+        list: "reads",
+        texts: reads.values().map((found, at) =>
+          found ? entryJson(command.reads[at], found, shape) : "null"
+        ),
+      },
+    );
   }
   return answerInSlices(exchange, { items: reads, sizeOf, build });
 }

@@ -137,12 +137,15 @@ export class QueueReclaimer {
     const { clock, database, logger } = this.#context;
     const queue = prefix.slice(0, -itemStart.length);
     for (let start = prefix;;) {
-      const { entries, hasMore } = await database.scan({ ...prefixRange(prefix), start }, {
-        deadlineMs: clock.monotonicMs() + timeoutMsDefault,
-        limit: queueItemCountMax,
-        keysOnly: true,
-        withOwners: true,
-      });
+      const { entries, hasMore } = await database.scan(
+        { ...prefixRange(prefix), start },
+        {
+          deadlineMs: clock.monotonicMs() + timeoutMsDefault,
+          limit: queueItemCountMax,
+          keysOnly: true,
+          withOwners: true,
+        },
+      );
       if (entries.some((entry) => !itemNameOf(queue, entry) || itemRoleOf(entry) !== "job")) {
         logger.log("warn", "queue_reclaim_failed", {
           prefix,

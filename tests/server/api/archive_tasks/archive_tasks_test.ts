@@ -40,9 +40,11 @@ Deno.test("runArchiveTask() verifies an archive, and names what is damaged", asy
 
 Deno.test("runArchiveTask() deletes nothing without being told for how long moments are kept", async () => {
   await rejects(run("expire"), /Missing parameter keep/);
-  const { isDryRun, deletedCount, reason } = await run("expire", { dry_run: true }, {
-    terms: { keepMs: 0, keepFullCount: 1 },
-  });
+  const { isDryRun, deletedCount, reason } = await run(
+    "expire",
+    { dry_run: true },
+    { terms: { keepMs: 0, keepFullCount: 1 } },
+  );
   deepEqual([isDryRun, typeof deletedCount, reason === undefined], [true, "number", false]);
 });
 

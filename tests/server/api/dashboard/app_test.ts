@@ -311,10 +311,10 @@ async function visitWithRights({ page: first, put }: Visit): Promise<void> {
   await page.getByText("read only").waitFor();
   await page.getByRole("button", { name: "Log out" }).click();
   await page.getByText("Access token required").waitFor();
-  deepEqual([await page.evaluate("sessionStorage.length"), await page.context().cookies()], [
-    0,
-    [],
-  ]);
+  deepEqual(
+    [await page.evaluate("sessionStorage.length"), await page.context().cookies()],
+    [0, []],
+  );
   deepEqual(errors, []);
 }
 

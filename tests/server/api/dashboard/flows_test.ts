@@ -148,11 +148,14 @@ async function explore({ page, east }: Visit): Promise<void> {
     return Deno.readTextFileSync(await file.path()).replace(/^\ufeff/, "");
   };
   const csv = (await downloaded("Download CSV")).split("\r\n");
-  deepEqual([csv.length, csv[0], csv[4]], [
-    122,
-    '"(key)","state","price","line.count","note"',
-    `"order/216","'=open",0.1,116,"a ""b"",\nc"`,
-  ]);
+  deepEqual(
+    [csv.length, csv[0], csv[4]],
+    [
+      122,
+      '"(key)","state","price","line.count","note"',
+      `"order/216","'=open",0.1,116,"a ""b"",\nc"`,
+    ],
+  );
   const lines = (await downloaded("Download NDJSON")).trimEnd().split("\n");
   deepEqual([lines.length, JSON.parse(lines[0]).value], [120, mutations[119].value]);
   await page.getByLabel("Group by").pressSequentially("state\n");
@@ -392,11 +395,11 @@ async function resolve({ page, east, west }: Visit): Promise<void> {
   await sees(page, ".conflict .value", id);
   await inspect(page, "replication");
   for (
-    const [key, button, count] of [["cart/1", "Apply losing", 1], ["cart/2", "Keep current", 2], [
-      "cart/3",
-      "Apply losing",
-      1,
-    ]] as const
+    const [key, button, count] of [
+      ["cart/1", "Apply losing", 1],
+      ["cart/2", "Keep current", 2],
+      ["cart/3", "Apply losing", 1],
+    ] as const
   ) {
     await open(page, `keys/${key}`);
     await page.getByText("Compare and resolve").click();

@@ -127,11 +127,10 @@ Deno.test("etcd: many small entries take only their encoded size, and keep their
   equal(await member.scheduler.until(range(port, "k/", "k0").then(countOf)), keys.length);
   for (const limit of [511, 512, 513, 1_024, 4_000]) {
     const { kvs, more = false, count } = await port.call("kv/range", { ...prefix("k/"), limit });
-    deepEqual([kvs.map(({ key }: Json) => key), more, count], [
-      keys.slice(0, limit),
-      limit < 4_000,
-      "4000",
-    ]);
+    deepEqual(
+      [kvs.map(({ key }: Json) => key), more, count],
+      [keys.slice(0, limit), limit < 4_000, "4000"],
+    );
   }
 });
 

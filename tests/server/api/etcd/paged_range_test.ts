@@ -56,9 +56,12 @@ Deno.test("RemainingCounts keeps only the latest counts, and none for a very lon
   for (let version = 1; version <= 1_000; version++) counts.add(version, { start: "a" }, pageEnd);
   const end = "z".repeat(5_000);
   counts.add(1_000, { start: "a", end }, pageEnd);
-  deepEqual([
-    counts.get(1, { start: "b" }),
-    counts.get(1_000, { start: "b" }),
-    counts.get(1_000, { start: "b", end }),
-  ], [undefined, 601, undefined]);
+  deepEqual(
+    [
+      counts.get(1, { start: "b" }),
+      counts.get(1_000, { start: "b" }),
+      counts.get(1_000, { start: "b", end }),
+    ],
+    [undefined, 601, undefined],
+  );
 });

@@ -100,10 +100,12 @@ export class RandomRequests {
     const request = { key: this.#pick(keys), value: this.#pick(values), prev_kv: this.oneIn(2) };
     if (!this.#mayFail(2)) return request;
     const lease = this.#pick(leaseIds);
-    const options = [{ lease }, { lease }, { ignore_lease: true }, {
-      ignore_value: true,
-      value: "",
-    }];
+    const options = [
+      { lease },
+      { lease },
+      { ignore_lease: true },
+      { ignore_value: true, value: "" },
+    ];
     return { ...request, ...this.#pick<object>(options) };
   }
 

@@ -234,9 +234,11 @@ Deno.test("etcd: a token is limited to its prefixes and leases, and revocation e
   await using renewals = await app.stream("lease/keepalive", { ID }, { ID: own.ID });
   deepEqual([(await renewals.next()).TTL, (await renewals.next()).TTL].sort(), ["60", undefined]);
 
-  await using watch = await app.stream("watch", { create_request: { key: "other" } }, {
-    create_request: prefix("app/"),
-  });
+  await using watch = await app.stream(
+    "watch",
+    { create_request: { key: "other" } },
+    { create_request: prefix("app/") },
+  );
   match((await watch.next()).cancel_reason, /permission denied/);
   equal((await watch.next()).created, true);
   await root.http(`DELETE /v1/admin/tokens/${id}`);

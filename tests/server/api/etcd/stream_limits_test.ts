@@ -100,11 +100,11 @@ Deno.test("etcd: Health needs no token, and the member list has peer URLs", asyn
   const ask = (method: string, service: string) =>
     grpc.send(`grpc.health.v1.Health/${method}`, ["HealthCheckRequest", { service }]);
   for (
-    const [method, service, status] of [["Check", "", 1], ["Watch", "", 1], [
-      "Watch",
-      "x",
-      3,
-    ]] as const
+    const [method, service, status] of [
+      ["Check", "", 1],
+      ["Watch", "", 1],
+      ["Watch", "x", 3],
+    ] as const
   ) {
     equal((await (await ask(method, service)).first("HealthCheckResponse")).status, status);
   }

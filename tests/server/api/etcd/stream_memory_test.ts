@@ -175,11 +175,10 @@ for (
     const stalled = stack.use(await RawClient.http2(port));
     const ids = numbersTo(500).map((at) => 2 * at - 1);
     for (const stream of ids) {
-      stalled.send({ ...call(stream, watchPath), flags: END_HEADERS }, {
-        type: DATA,
-        stream,
-        payload,
-      });
+      stalled.send(
+        { ...call(stream, watchPath), flags: END_HEADERS },
+        { type: DATA, stream, payload },
+      );
     }
     await stalled.until(() => stalled.frames.some(({ stream }) => stream === ids.at(-1)));
     const output = (await post(watchPath, payload)).body?.getReader();

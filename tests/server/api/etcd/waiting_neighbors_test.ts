@@ -91,10 +91,14 @@ for (const name of ["uploads", "work", "responses"] as const) {
 }
 
 for (
-  const [name, method] of [["get", "get"], ["range", "fresh"], ["range", "scan"], ["put", "run"], [
-    "transaction",
-    "fresh",
-  ], ["transaction", "run"]] as const
+  const [name, method] of [
+    ["get", "get"],
+    ["range", "fresh"],
+    ["range", "scan"],
+    ["put", "run"],
+    ["transaction", "fresh"],
+    ["transaction", "run"],
+  ] as const
 ) {
   Deno.test(`etcd: a ${name} that waits in ${method}() holds no memory, and delays no other call`, async () => {
     using _size = residentSize(0);

@@ -117,10 +117,10 @@ Deno.test("@deno/kv watches, and its messages reach a listener", () =>
     const next = async () =>
       (await reader.read()).value?.map(({ value }: { value: unknown }) => value);
     deepEqual(await next(), [null, null]);
-    await kv.atomic().set(["a"], 1, { expireIn: 3_600_000 }).enqueue({ to: "Ada" }, {
-      delay: 1,
-      keysIfUndelivered: [["lost"]],
-    }).commit();
+    await kv.atomic().set(["a"], 1, { expireIn: 3_600_000 }).enqueue(
+      { to: "Ada" },
+      { delay: 1, keysIfUndelivered: [["lost"]] },
+    ).commit();
     deepEqual(await next(), [1, null]);
     await reader.cancel();
     const taken = await fetch(`${url}/v1/queue/messages/take?for=5s&wait=2m`, { method: "POST" });

@@ -3,9 +3,17 @@ import { call, entriesOf, message, textKey, withKv } from "./kv_client.ts";
 
 Deno.test("snapshot_read lists in byte order, from both ends, in pages", async () => {
   await withKv(async (kv) => {
-    const keys: Deno.KvKey[] = [[new Uint8Array([1])], ["a"], ["a", 1], ["b"], [-5n], [7n], [1.5], [
-      false,
-    ], [true]];
+    const keys: Deno.KvKey[] = [
+      [new Uint8Array([1])],
+      ["a"],
+      ["a", 1],
+      ["b"],
+      [-5n],
+      [7n],
+      [1.5],
+      [false],
+      [true],
+    ];
     for (const key of keys.toReversed()) await kv.set(key, "x");
     const listed = async (options: Deno.KvListOptions) =>
       (await entriesOf(kv, options)).map((entry) => (entry as [Deno.KvKey])[0]);

@@ -44,10 +44,10 @@ Deno.test("an unreadable object is a threat only while the window needs it", asy
   const [cold] = await readInventory(withOffline(archive.store, /000010-0-/));
   const [timeline] = await readInventory(archive.store);
   for (
-    const facts of [{ timeline: cold }, {
-      timeline,
-      damage: { version: start + 15, reason: "checksum" },
-    }]
+    const facts of [
+      { timeline: cold },
+      { timeline, damage: { version: start + 15, reason: "checksum" } },
+    ]
   ) {
     const after = (days: number): string[] =>
       windowThreats({ ...facts, schedule, nowMs: start / 1_000 + days * dayMs });

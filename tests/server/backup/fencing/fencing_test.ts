@@ -315,10 +315,10 @@ scenario(
     await whileDown(east, () => promote(spare, { rehearsal: true }));
     await sites.clock.sleep(3_000);
     await spare.restart(100);
-    deepEqual([await write(east), await write(spare, putText("k", "x"))], [
-      "committed",
-      "committed",
-    ]);
+    deepEqual(
+      [await write(east), await write(spare, putText("k", "x"))],
+      ["committed", "committed"],
+    );
     await rejects(promote(spare), /rehearsal/);
     await sites.clock.sleep(100_000);
     ok(![east, west, spare].some(reportsRival));

@@ -30,10 +30,10 @@ Deno.test("readConfiguration() rolls quotas and settings back, but no revocation
   const request = await archived();
   const { store } = request;
   const found = await readConfiguration(request);
-  deepEqual([found.quotas, found.settings], [
-    configurationOf(1).quotas,
-    configurationOf(1).settings,
-  ]);
+  deepEqual(
+    [found.quotas, found.settings],
+    [configurationOf(1).quotas, configurationOf(1).settings],
+  );
   deepEqual(digestsOf(found), ["b2", "c1", "d1"]);
   deepEqual(found.notRestored, [
     "API token a: revoked or replaced since",

@@ -30,11 +30,11 @@ Deno.test("a successor's kept backup of a time before its promotion is restored 
   const archive = await BranchedArchive.afterFailover();
   const { store } = archive;
   const at = { text: "", micros: start + 17, isTime: false, mayBeCommitTime: false };
-  await runArchiveTask("keep", { store, clock, scratch: () => scratch }, {
-    name: "audit",
-    past: b,
-    at,
-  });
+  await runArchiveTask(
+    "keep",
+    { store, clock, scratch: () => scratch },
+    { name: "audit", past: b, at },
+  );
   for (const timeline of [b, a]) {
     await dropTimeline({ store, clock, timeline });
     const { past, version } = await findMoment({ store, target }, "audit");

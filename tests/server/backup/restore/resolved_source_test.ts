@@ -10,13 +10,15 @@ import { withOffline } from "../offline_store.ts";
 
 /** Returns the versions of the writes that a restore brings back. */
 async function restore(archive: ObjectStore, at?: number): Promise<number[]> {
-  const { store, target } = await resolveSource({ store: archive }, {
-    pick: (targets) => targets.resolve(at && start + at),
-  });
+  const { store, target } = await resolveSource(
+    { store: archive },
+    { pick: (targets) => targets.resolve(at && start + at) },
+  );
   const scratch = { disk: new MemoryDisk(), scratchDirectory: "/s", clock: new SystemClock() };
-  const entries = archivedKeys({ ...scratch, store, folder: target.timeline.folder }, {
-    to: target.version,
-  });
+  const entries = archivedKeys(
+    { ...scratch, store, folder: target.timeline.folder },
+    { to: target.version },
+  );
   return await Array.fromAsync(entries, ({ version }) => version - start);
 }
 

@@ -63,11 +63,10 @@ Deno.test("a dry run changes nothing, and a full backup behind a gap makes the p
   deepEqual(await plan(), [pairs.position, pairs.position, undefined]);
   await rejects(first.put("x", "1"), { code: "standby" });
   const view = await rig.promote();
-  deepEqual([view.position, lostIn(view), view.notRestored?.at(-1)], [
-    pairs.position,
-    "",
-    neverArchived,
-  ]);
+  deepEqual(
+    [view.position, lostIn(view), view.notRestored?.at(-1)],
+    [pairs.position, "", neverArchived],
+  );
   await has(first, pairs, pairs.position);
 });
 

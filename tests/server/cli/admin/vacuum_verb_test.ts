@@ -153,10 +153,10 @@ Deno.test("resultPairs() names what VACUUM did, and nothing that it does not tel
 
 Deno.test("vacuum does not take keys with one id and other digits for the same", async () => {
   const node = { keyId: "k2", bytesByKeyId: { k2: 1 }, isWorking: false, reason: null };
-  const cases = [["0a0a0a0a", /all data on all nodes/], [
-    "0b0b0b0b",
-    /differs between nodes/,
-  ]] as const;
+  const cases = [
+    ["0a0a0a0a", /all data on all nodes/],
+    ["0b0b0b0b", /differs between nodes/],
+  ] as const;
   for (const [fingerprint, want] of cases) {
     const encryption = { a: { ...node, fingerprint: "0a0a0a0a" }, b: { ...node, fingerprint } };
     await withStub(

@@ -113,10 +113,11 @@ Deno.test("findMoment() does not take the timeline of a cluster that started emp
 });
 
 Deno.test("findMoment() refuses a name that means two moments", async () => {
-  const cases = [["20261224T000000-00000002/", "v2"], [`${folder}kept/v2/`, "v2"], [
-    `${folder}kept/latest/`,
-    "latest",
-  ]];
+  const cases = [
+    ["20261224T000000-00000002/", "v2"],
+    [`${folder}kept/v2/`, "v2"],
+    [`${folder}kept/latest/`, "latest"],
+  ];
   for (const [past, name] of cases) {
     const archive = new HandArchive();
     const { store } = archive;

@@ -73,9 +73,6 @@ Deno.test("archive check tries out the way there, with a node and without", asyn
 Deno.test("archive forget names the archive in full", async () => {
   await withStub(() => Response.json({ forgotten: true }), async (run, sent) => {
     equal((await run(["archive", "forget", "file:///b"])).stdout, "forgotten\n");
-    deepEqual([sent[0].method, sent[0].path], [
-      "DELETE",
-      "/v1/admin/archive?target=file%3A///b",
-    ]);
+    deepEqual([sent[0].method, sent[0].path], ["DELETE", "/v1/admin/archive?target=file%3A///b"]);
   });
 });

@@ -7,10 +7,10 @@ Deno.test("restore-point create waits until the archive has the moment", async (
   await withStub(() => Response.json(point), async (run, sent) => {
     const { stdout } = await run(["restore-point", "create", point.name]);
     match(stdout, /^before-upgrade is 2026-12-0\d \S+\n$/);
-    deepEqual([sent[0].method, sent[0].path], [
-      "POST",
-      "/v1/admin/restore-points?name=before-upgrade",
-    ]);
+    deepEqual(
+      [sent[0].method, sent[0].path],
+      ["POST", "/v1/admin/restore-points?name=before-upgrade"],
+    );
     equal(sent[0].headers.get("ankylo-timeout"), "5m");
   });
 });

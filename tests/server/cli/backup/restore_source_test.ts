@@ -16,10 +16,11 @@ Deno.test("findRestoreSource() includes a pending log, and asks if it conflicts 
   const io = { writeError: (text: string) => void (printed = text) };
   const archive = { store: cluster.store, target };
   const has = async (write: string, pendingLog?: string, own?: string) => {
-    const { moment } = await findRestoreSource(io, { ...archive, own }, {
-      to: "latest",
-      pendingLog,
-    });
+    const { moment } = await findRestoreSource(
+      io,
+      { ...archive, own },
+      { to: "latest", pendingLog },
+    );
     return moment.version >= Number(write.split("@")[1]);
   };
   await cluster.start([["a", cluster.kill("a")]]);

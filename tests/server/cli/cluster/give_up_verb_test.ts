@@ -27,10 +27,10 @@ Deno.test("give-up fails if a shard has no leader yet", async () => {
 });
 
 Deno.test("give-up waits for the reconciliation, and prints its report", async () => {
-  const states = [{ phase: "reconciling", report: [] }, {
-    phase: "done",
-    report: ["index: valid"],
-  }];
+  const states = [
+    { phase: "reconciling", report: [] },
+    { phase: "done", report: ["index: valid"] },
+  ];
   const answer = () => Response.json({ done: true, recoveries, reconciliation: states.shift() });
   await withStub(answer, async (run, sent) => {
     match((await run(["give-up", "n4", "--yes"])).stdout, /index: valid\nAll shards have the same/);

@@ -3,11 +3,10 @@ import { withStub } from "../harness.ts";
 
 Deno.test("hot shows keys and prefixes, most first", async () => {
   const answer = {
-    keys: [{ key: "user/1", shard: 3, perSecond: 1_204.4 }, {
-      keyBase64: "/w==",
-      shard: 1,
-      perSecond: 2,
-    }],
+    keys: [
+      { key: "user/1", shard: 3, perSecond: 1_204.4 },
+      { keyBase64: "/w==", shard: 1, perSecond: 2 },
+    ],
     prefixes: [{ prefix: "user/", perSecond: 1_300 }],
     contended: [],
   };

@@ -28,9 +28,10 @@ async function runCancelled(
           .bytes();
       }
       isOver = search.includes("after=") && body.events.length === 0;
-      return Response.json({ ...body, events: body.events?.map(edit) }, {
-        status: response.status,
-      });
+      return Response.json(
+        { ...body, events: body.events?.map(edit) },
+        { status: response.status },
+      );
     },
   );
   return await cli([...args, "--url", `http://127.0.0.1:${proxy.addr.port}`]);

@@ -61,10 +61,7 @@ for (const [setup, flags] of Object.entries(setups)) {
       await untilRow("runBatch user/* get", ({ token }) => token === "shop");
       await untilRow("runBatch event/* set", ({ token }) => token === "ingest");
       const { requests, tokens } = await top();
-      deepEqual([tokens[0].token, requests[0].token], [
-        "reports",
-        "reports",
-      ]);
+      deepEqual([tokens[0].token, requests[0].token], ["reports", "reports"]);
       const text = await root.cli(["top"]);
       match(text, /reports .* order\/\* where state=\?.*ankylo index create order\/ state\n/s);
       ok(!/reports|order/.test(await shop.cli(["top"])));

@@ -42,11 +42,10 @@ Deno.test("upgrade finalize waits for the standby", () =>
       match((await primary("upgrade")).stdout, /step: run ankylo upgrade/)
     );
     const done = JSON.parse((await primary("upgrade", "finalize", "--output", "json")).stdout);
-    deepEqual([done.state, done.protocol, done.downgradeProtocol], [
-      "finalized",
-      protocolVersionMax,
-      null,
-    ]);
+    deepEqual(
+      [done.state, done.protocol, done.downgradeProtocol],
+      ["finalized", protocolVersionMax, null],
+    );
     equal((await primary("patch", "a", '{"b":1}', "--upsert")).stderr, "");
     await untilHolds(async () =>
       match((await standby("get", "a", "--max-staleness", "any")).stdout, /"b": ?1/)

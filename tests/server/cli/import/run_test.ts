@@ -191,10 +191,11 @@ Deno.test("import --verify compares expiry times", () =>
     const expiresAt = new Date(Date.now() + 7_200_000).toISOString();
     const stdin = JSON.stringify({ key: "a", value: "x", expiresAt });
     for (
-      const [ttl, expected] of [["1h", /s earlier/], ["2h", / 0 different/], [
-        "3h",
-        /s later/,
-      ]] as const
+      const [ttl, expected] of [
+        ["1h", /s earlier/],
+        ["2h", / 0 different/],
+        ["3h", /s later/],
+      ] as const
     ) {
       await run(["put", "a", "x", "-t", "text/plain", "--ttl", ttl]);
       match((await run(["import", "-", "--verify"], { stdin })).stdout, expected);
@@ -204,11 +205,11 @@ Deno.test("import --verify compares expiry times", () =>
 Deno.test("an expired record replaces a record from before the resume position", () =>
   withNode(async (run) => {
     const expiresAt = "2020-01-01T00:00:00Z";
-    const entries = [{ key: "a", value: 1 }, { key: "a", value: 2, expiresAt }, {
-      key: "b",
-      value: 2,
-      expiresAt,
-    }];
+    const entries = [
+      { key: "a", value: 1 },
+      { key: "a", value: 2, expiresAt },
+      { key: "b", value: 2, expiresAt },
+    ];
     const inputs = [
       ["1", entries.map((entry) => JSON.stringify(entry)).join("\n")],
       ["1", JSON.stringify(entries)],

@@ -40,10 +40,11 @@ Deno.test("a duration without a unit is refused", () =>
 
 Deno.test("a route without conditions rejects conditional headers", () =>
   withNode(async (_run, { url }) => {
-    const conditions = [["If-None-Match", "*"], ["If-Match", "*"], [
-      "If-Unmodified-Since",
-      new Date(0).toUTCString(),
-    ]];
+    const conditions = [
+      ["If-None-Match", "*"],
+      ["If-Match", "*"],
+      ["If-Unmodified-Since", new Date(0).toUTCString()],
+    ];
     for (const path of ["txn", "batch", "queue/q", "leases"]) {
       for (const [name, value] of conditions) {
         const init = { method: "POST", body: "{}", headers: { [name]: value } };

@@ -20,12 +20,10 @@ Deno.test(
       equal((await run(["incr", "n", "-1", "--where", "value>=1"])).exitCode, 1);
       equal(await out("patch", "page", '{"a":1}', "--upsert", "--print"), '{"a":1}');
       for (
-        const args of [["del", "--prefix", "p", "--yes", "--or-absent"], [
-          "patch",
-          "page",
-          "[]",
-          "--upsert",
-        ]]
+        const args of [
+          ["del", "--prefix", "p", "--yes", "--or-absent"],
+          ["patch", "page", "[]", "--upsert"],
+        ]
       ) {
         equal((await run(args)).exitCode, 2, args.join(" "));
       }

@@ -36,10 +36,10 @@ Deno.test("ankylo lock does not run a command while another one holds the lock",
   withLocks(async (run, db) => {
     await db.lock("nightly", async () => {
       const { exitCode, stderr } = await run("lock", "nightly", "--wait", "0s", "--", "false");
-      deepEqual([exitCode, stderr], [
-        1,
-        "ankylo: locked: Cannot run false: another client holds the lock nightly\n",
-      ]);
+      deepEqual(
+        [exitCode, stderr],
+        [1, "ankylo: locked: Cannot run false: another client holds the lock nightly\n"],
+      );
     });
   }));
 
@@ -88,9 +88,7 @@ Deno.test("ankylo elect reports a loss before it tries to release the lock", asy
       const body = await asked.text();
       if (body.includes('"delete"') && isLeading) releaseCount++;
       else if (isLeading) {
-        return Response.json({ code: "no_leader", retryable: true }, {
-          status: 503,
-        });
+        return Response.json({ code: "no_leader", retryable: true }, { status: 503 });
       }
       const { method, headers } = asked;
       return await store(asked.url, { method, headers, body: body || undefined });

@@ -282,8 +282,8 @@ for (const moment of ["before", "after"]) {
       Deno.Command.prototype.spawn = function () {
         if (++count === 1) return spawn.call(this);
         if (${
-        moment === "before"
-      }) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
+          moment === "before"
+        }) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
         const child = spawn.call(this);
         if (${moment === "after"}) Deno.kill(Deno.pid, "SIGSTOP");
         return child;

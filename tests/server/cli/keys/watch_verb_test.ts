@@ -56,10 +56,10 @@ Deno.test("watch --progress reports its start, and resumes after reading too slo
   await withStub(() => stream(texts.shift() ?? progress + removed)(), async (run, sent) => {
     const { stdout } = await run(["watch", "--progress", "-o", "json", "--count", "1"]);
     const lines = stdout.trim().split("\n").map((line) => JSON.parse(line));
-    deepEqual(lines.map(({ kind, cursor }) => [kind, cursor]), [["progress", start], [
-      "delete",
-      versionstamp,
-    ]]);
+    deepEqual(lines.map(({ kind, cursor }) => [kind, cursor]), [
+      ["progress", start],
+      ["delete", versionstamp],
+    ]);
     equal(sent.at(-1)?.headers.get("last-event-id"), start);
     const script =
       `test "$ANKYLO_WATCH_EVENT $ANKYLO_WATCH_CURSOR" != "progress ${start}" || exit 7`;

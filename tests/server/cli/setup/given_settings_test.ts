@@ -76,13 +76,10 @@ Deno.test("a generated standby shares all with its primary but the cluster secre
     }
     notEqual(standby.secret, primary.secret);
     const { follow, retention, delay, zone, cluster } = settingsIn(`${folder}/standby/node1`);
-    deepEqual([follow, retention, delay, zone, cluster], [
-      "s3://bucket/shop",
-      "1h",
-      "1h",
-      undefined,
-      undefined,
-    ]);
+    deepEqual(
+      [follow, retention, delay, zone, cluster],
+      ["s3://bucket/shop", "1h", "1h", undefined, undefined],
+    );
     await generate(`${folder}/bare`, ["a"]);
     const bare = ["dr", "--dir", `${folder}/none`, "--primary", `${folder}/bare`];
     match((await cli(["gen", "cluster", ...bare])).stderr, /invalid_usage: .*--follow/);

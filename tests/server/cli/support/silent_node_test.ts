@@ -129,10 +129,11 @@ Deno.test("a slow request is not cut off while its node answers probes", async (
   using _ticks = fastTicks();
   // Probes are at least a second apart.
   for (
-    const [line, probeCountMin] of [["vacuum", 70], ["queue take q --wait 5m", 70], [
-      "get k",
-      30,
-    ]] as const
+    const [line, probeCountMin] of [
+      ["vacuum", 70],
+      ["queue take q --wait 5m", 70],
+      ["get k", 30],
+    ] as const
   ) {
     const hosts: string[] = [];
     const done = Promise.withResolvers<Response>();

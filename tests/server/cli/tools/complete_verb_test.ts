@@ -29,11 +29,14 @@ Deno.test("complete asks the server of the line for members and keys", () =>
     for (const key of ["user/1", "user/2", "user name", "user\x1b[2J"]) {
       await run(["put", key, "1"]);
     }
-    deepEqual([
-      await complete(`get --url ${url} us`),
-      await complete(`del --url=${url} --prefix user/`),
-      await complete(`put --url ${url} user/1 us`),
-      await complete(`drain --url ${url} `),
-      await complete("drain --url nowhere "),
-    ], ["user/|user name", "user/1|user/2", "", "node1", ""]);
+    deepEqual(
+      [
+        await complete(`get --url ${url} us`),
+        await complete(`del --url=${url} --prefix user/`),
+        await complete(`put --url ${url} user/1 us`),
+        await complete(`drain --url ${url} `),
+        await complete("drain --url nowhere "),
+      ],
+      ["user/|user name", "user/1|user/2", "", "node1", ""],
+    );
   }));

@@ -69,10 +69,13 @@ Deno.test("an address that cannot work is refused", () => {
 
 Deno.test("prometheusFile() has every member", () => {
   const [job] = parse(prometheusFile({ ...shape, caPath: "/ca" })).scrape_configs;
-  deepEqual([job.tls_config, job.static_configs[2]], [
-    { ca_file: "/ca" },
-    { targets: ["10.0.0.3:4512"], labels: { __scheme__: "http", role: "witness", zone: "1" } },
-  ]);
+  deepEqual(
+    [job.tls_config, job.static_configs[2]],
+    [
+      { ca_file: "/ca" },
+      { targets: ["10.0.0.3:4512"], labels: { __scheme__: "http", role: "witness", zone: "1" } },
+    ],
+  );
 });
 
 Deno.test("composeFile() lets voters found the cluster, and others join it", () => {

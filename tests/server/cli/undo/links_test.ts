@@ -94,11 +94,10 @@ Deno.test("undo keeps writes that a third site has relayed, and the history name
     const [arrival, mistake] = await historyOf(east, "u/revenue");
     const made = (await historyOf(west, "u/revenue")).find(({ cluster }) => cluster === undefined);
     deepEqual([arrival.cluster, arrival.token, arrival.originTime], ["west", "app", made?.time]);
-    deepEqual([mistake.cluster, mistake.token, mistake.originTime], [
-      undefined,
-      "script",
-      undefined,
-    ]);
+    deepEqual(
+      [mistake.cluster, mistake.token, mistake.originTime],
+      [undefined, "script", undefined],
+    );
     for (const key of ["u/doc/apart", "u/gone", "u/order"]) {
       const [{ cluster, originTime = "~" }] = await historyOf(east, key);
       equal(cluster, "west", key);

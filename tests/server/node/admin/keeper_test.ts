@@ -177,11 +177,7 @@ Deno.test("ClusterKeeper puts a learner in the place of a voter that is dead for
   equal(memberOfId(cluster.machine.state, 4)?.role, "data");
   deepEqual(cluster.data.membership.voters, [1, 2, 4]);
   const { kind, node, reason } = cluster.machine.state.events.at(-1) ?? {};
-  deepEqual([kind, node, reason], [
-    "replace",
-    "n3",
-    "n3 was unreachable for 2 s; n4 replaces it",
-  ]);
+  deepEqual([kind, node, reason], ["replace", "n3", "n3 was unreachable for 2 s; n4 replaces it"]);
   await keeper.stop();
 });
 
@@ -580,10 +576,10 @@ Deno.test("ClusterKeeper has the balancer look on the leader of the meta group o
 
 /** Four nodes and a spare. The second shard is on some nodes, and only known by what its leader has told. */
 async function withDistantShard(voters: readonly number[]) {
-  const cluster = await placedCluster([[1, 2, 4], [2, 3, 4]], [
-    ...membersTo(4),
-    member(5, { role: "learner" }),
-  ]);
+  const cluster = await placedCluster(
+    [[1, 2, 4], [2, 3, 4]],
+    [...membersTo(4), member(5, { role: "learner" })],
+  );
   for (const group of [cluster.meta, cluster.data]) group.matches.set(5, 100);
   const [here, distant] = cluster.parts.dataGroups;
   cluster.shards[1].membership = membership({ voters });
@@ -635,11 +631,11 @@ Deno.test("ClusterKeeper lets no replica go while the one that stays has damage 
 /** Node 4 is a thread of the machine of node 1. */
 const threadCases: Record<string, [Partial<PlanInput>, voters: number[], learners: number[]]> = {
   "swaps two threads in one change": [{ placed: { nodes: [2, 3, 4], leaderId: 2 } }, [2, 3, 4], []],
-  "lets a thread wait while its sibling leads": [{ placed: { nodes: [2, 3, 4], leaderId: 1 } }, [
-    1,
-    2,
-    3,
-  ], [4]],
+  "lets a thread wait while its sibling leads": [
+    { placed: { nodes: [2, 3, 4], leaderId: 1 } },
+    [1, 2, 3],
+    [4],
+  ],
   "lets a thread wait until the leader has read its replica": [
     { placed: { nodes: [2, 3, 4], leaderId: 2, isUnread: true } },
     [1, 2, 3],

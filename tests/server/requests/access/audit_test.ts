@@ -77,20 +77,22 @@ Deno.test("Audit names keys, ranges and terms, and no value or secret", async ()
 
 Deno.test("Audit names the items that a take acknowledges, which needs the right to write", async () => {
   const audited = new Audited({ tokens, auditLevel: "writes" });
-  const headers = await grant(audited.app.cluster, { name: "shop" }, {
-    "a/": "write",
-    "b/": "read",
-  });
+  const headers = await grant(
+    audited.app.cluster,
+    { name: "shop" },
+    { "a/": "write", "b/": "read" },
+  );
   const id = "0006639c134632d0-3c58b014-01";
   for (const queue of "ab") {
     await audited.app.send("POST", `/v1/queue/${queue}/take?ack=${id}`, { headers });
   }
   await audited.app.send("POST", "/v1/queue/a/take?ack=SECRET");
   await audited.close();
-  deepEqual(audited.lines().map(({ status, about }) => [status, about]), [[200, { ack: [id] }], [
-    403,
-    { ack: [id] },
-  ], [401, { ack: [] }]]);
+  deepEqual(audited.lines().map(({ status, about }) => [status, about]), [
+    [200, { ack: [id] }],
+    [403, { ack: [id] }],
+    [401, { ack: [] }],
+  ]);
 });
 
 Deno.test("Audit asks for the address of a write once, at its beginning, and not for that of a read", async () => {

@@ -129,15 +129,19 @@ Deno.test("a member that restarts without tokens serves nothing, unless that is 
 
 Deno.test("the status names nodes with other values, but allows for a rotation", async () => {
   await using members = new LocalMembers();
-  await startTwo(members, { encryptionKeyFile: members.file("keys", keyOf("1")) }, {
-    encryptionKeyFile: members.file("rotated", keyOf("2") + keyOf("1")),
-    clusterSecretFile: members.file("new", "the new secret of the cluster"),
-    previousClusterSecretFile: `${members.folder}/secret`,
-    queryPlus: "space",
-    leaseReads: true,
-    archive: `${members.folder}/archive?keep=3d`,
-    logLevel: "debug",
-  });
+  await startTwo(
+    members,
+    { encryptionKeyFile: members.file("keys", keyOf("1")) },
+    {
+      encryptionKeyFile: members.file("rotated", keyOf("2") + keyOf("1")),
+      clusterSecretFile: members.file("new", "the new secret of the cluster"),
+      previousClusterSecretFile: `${members.folder}/secret`,
+      queryPlus: "space",
+      leaseReads: true,
+      archive: `${members.folder}/archive?keep=3d`,
+      logLevel: "debug",
+    },
+  );
   await until(async () => (await members.problems("n1", token)).length > 0);
   const problems = await members.problems("n1", token);
   deepEqual(problems.map((detail) => detail.split(" ")[0]), [
@@ -188,11 +192,15 @@ Deno.test("members get --etcd-default-token one by one", async () => {
 
 Deno.test("a pinned cluster allows for a rotation of the cluster secret", async () => {
   await using members = new LocalMembers();
-  await startTwo(members, { peerProtocol: 19 }, {
-    clusterSecretFile: members.file("new", "the new secret of the cluster"),
-    previousClusterSecretFile: `${members.folder}/secret`,
-    queryPlus: "plus",
-  });
+  await startTwo(
+    members,
+    { peerProtocol: 19 },
+    {
+      clusterSecretFile: members.file("new", "the new secret of the cluster"),
+      previousClusterSecretFile: `${members.folder}/secret`,
+      queryPlus: "plus",
+    },
+  );
   await until(async () => (await members.problems("n1", token)).length > 0);
   deepEqual(await members.problems("n1", token), [
     "--query-plus differs between nodes (n1: auto; n2: plus)",

@@ -158,10 +158,10 @@ Deno.test("Quotas: a tenant sees its own and sets none, and wrong ones are refus
   for (const prefix of ["", "a/", "a/%FF", "b/"]) await h.set(prefix, 5);
   const tenant = await grant(h.cluster, { name: "shop" }, { "a/": "admin" });
   const figures = { bytes: 5, used: 1, exceeded: false };
-  deepEqual(await h.list(tenant), [{ prefix: "a/", ...figures }, {
-    prefixBase64: "YS//",
-    ...figures,
-  }]);
+  deepEqual(await h.list(tenant), [
+    { prefix: "a/", ...figures },
+    { prefixBase64: "YS//", ...figures },
+  ]);
   for (const method of ["PUT", "DELETE"]) {
     await problem(
       await h.send(method, `${path}?prefix=a/`, json({ bytes: 9 }, tenant)),

@@ -159,10 +159,7 @@ Deno.test("standbys and restores to an earlier time reject a retired root token"
     ...directory,
   ]);
   await members.start("node1");
-  deepEqual([await members.write("node1", old), await members.write("node1", current)], [
-    401,
-    200,
-  ]);
+  deepEqual([await members.write("node1", old), await members.write("node1", current)], [401, 200]);
 });
 
 Deno.test("an outdated token file that returns does not retire the current tokens", async () => {

@@ -122,11 +122,10 @@ Deno.test("The text of a problem is bounded, however many tokens expire", async 
   h.skip(50_000);
   for (const { token } of tokens) await h.use(token);
   const [{ detail }, ...others] = await h.problems();
-  deepEqual([detail.match(/the token/g)?.length, detail.endsWith("and others"), others], [
-    5,
-    true,
-    [],
-  ]);
+  deepEqual(
+    [detail.match(/the token/g)?.length, detail.endsWith("and others"), others],
+    [5, true, []],
+  );
 });
 
 Deno.test("A rotation with a TTL renews a token without an interruption", async () => {
@@ -178,10 +177,10 @@ Deno.test("Revoking an expired token ends its problem for good, with the usual p
     equal(await h.use(token), 401);
     match((await h.problems())[0].detail, new RegExp(`the token shop \\(ID ${id}\\) expired`));
     const ended = async (by: string) => (await h.json(by, "GET", `${path}?ended=true`)).ended;
-    deepEqual([await ended(own), await ended(foreign)], [
-      [{ id, name: "shop", revocable: true }],
-      [],
-    ]);
+    deepEqual(
+      [await ended(own), await ended(foreign)],
+      [[{ id, name: "shop", revocable: true }], []],
+    );
     await problem(await h.call(foreign, "DELETE", `${path}/${id}`), 403, "forbidden");
     await problem(await h.call(own, "POST", `${path}/${id}/rotate`, {}), 404, "not_found");
     deepEqual(await h.codes(), ["token_expired"]);

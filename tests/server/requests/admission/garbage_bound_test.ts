@@ -76,10 +76,14 @@ Deno.test("garbageBound() collects after half the growth shortly before collecti
     const collectedAt: unknown[] = [];
     const clock = new ManualClock();
     const memory = { plan: memoryPlan(512 * 2 ** 20) };
-    const bound = garbageBound(clock, { residentBytesMin: 0, growthBytesMax: Infinity, memory }, {
-      usage: () => ({ rss: rss * 2 ** 20, heapUsed: 0, external: external * 2 ** 20 }),
-      startCollection: (isUrgent) => void collectedAt.push(isUrgent ? "blocking" : external),
-    });
+    const bound = garbageBound(
+      clock,
+      { residentBytesMin: 0, growthBytesMax: Infinity, memory },
+      {
+        usage: () => ({ rss: rss * 2 ** 20, heapUsed: 0, external: external * 2 ** 20 }),
+        startCollection: (isUrgent) => void collectedAt.push(isUrgent ? "blocking" : external),
+      },
+    );
     for (external of [40, 58, 76]) {
       clock.advance(5_000);
       bound();
@@ -109,14 +113,14 @@ Deno.test("a collection blocks the thread only just below the limit", () => {
   const memory = { plan: memoryPlan(512 * 2 ** 20) };
   const urgencies = [320, 440, 470].map((mebibytes) => {
     let urgency: boolean | undefined;
-    garbageBound({ monotonicMs: () => 0 }, {
-      residentBytesMin: 0,
-      growthBytesMax: Infinity,
-      memory,
-    }, {
-      usage: () => ({ rss: mebibytes * 2 ** 20, heapUsed: 0, external: 70 * 2 ** 20 }),
-      startCollection: (isUrgent = false) => void (urgency = isUrgent),
-    })();
+    garbageBound(
+      { monotonicMs: () => 0 },
+      { residentBytesMin: 0, growthBytesMax: Infinity, memory },
+      {
+        usage: () => ({ rss: mebibytes * 2 ** 20, heapUsed: 0, external: 70 * 2 ** 20 }),
+        startCollection: (isUrgent = false) => void (urgency = isUrgent),
+      },
+    )();
     return urgency;
   });
   deepEqual(urgencies, [false, false, true]);

@@ -28,11 +28,13 @@ Deno.test("the parts of the memory plan add up to every limit", () => {
 
 Deno.test("the memory plan keeps the released sizes of results and pages", () => {
   for (
-    const [limit, result, page] of [[256, 4.79, 2.39], [512, 25, 12], [1_024, 64, 16], [
-      2_048,
-      150,
-      16,
-    ], [Infinity, 512, 16]]
+    const [limit, result, page] of [
+      [256, 4.79, 2.39],
+      [512, 25, 12],
+      [1_024, 64, 16],
+      [2_048, 150, 16],
+      [Infinity, 512, 16],
+    ]
   ) {
     const { resultBytes, windowBytes } = memoryPlan(limit * 2 ** 20);
     ok(resultBytes >= result * 2 ** 20 && windowBytes >= page * 2 ** 20, `${limit} MiB`);

@@ -15,10 +15,11 @@ Deno.test("memoryTrim() trims after growth near the limit, and ever more rarely 
     heapUsed: 0,
     external: 0,
   });
-  const check = memoryTrim({ monotonicMs: () => 1_000 * second }, { plan: memoryPlan(1e10) }, {
-    heap: { usage, startCollection() {} },
-    trim: () => void trimmedAt.push(second),
-  });
+  const check = memoryTrim(
+    { monotonicMs: () => 1_000 * second },
+    { plan: memoryPlan(1e10) },
+    { heap: { usage, startCollection() {} }, trim: () => void trimmedAt.push(second) },
+  );
   for (; second <= 20; second++) check();
   deepEqual(trimmedAt, [2, 3, 5, 9, 17, 20]);
 });
@@ -27,10 +28,11 @@ Deno.test("memoryTrim() trims early under a low limit", () => {
   const trimmed: number[] = [];
   for (const mebibytes of [280, 340]) {
     const usage = () => ({ rss: mebibytes * 2 ** 20, heapUsed: 0, external: 0 });
-    memoryTrim({ monotonicMs: () => 0 }, { plan: memoryPlan(512 * 2 ** 20) }, {
-      heap: { usage, startCollection() {} },
-      trim: () => void trimmed.push(mebibytes),
-    })();
+    memoryTrim(
+      { monotonicMs: () => 0 },
+      { plan: memoryPlan(512 * 2 ** 20) },
+      { heap: { usage, startCollection() {} }, trim: () => void trimmed.push(mebibytes) },
+    )();
   }
   deepEqual(trimmed, [340]);
 });

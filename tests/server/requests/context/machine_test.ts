@@ -46,9 +46,10 @@ Deno.test("checkMachine() adds up progress and figures, and names the folder of 
 });
 
 Deno.test("vacuumMachine() shares the speed, and needs a shard on any thread", async () => {
-  using one = machine({ vacuum: () => Promise.reject(new ShardError("no_shard", "None")) }, {
-    vacuum: ({ prefix, ioBytesPerSecond }) => Promise.resolve({ prefix, ioBytesPerSecond }),
-  });
+  using one = machine(
+    { vacuum: () => Promise.reject(new ShardError("no_shard", "None")) },
+    { vacuum: ({ prefix, ioBytesPerSecond }) => Promise.resolve({ prefix, ioBytesPerSecond }) },
+  );
   const found = await vacuumMachine(one.context, { prefix: "a", ioBytesPerSecond: 10 });
   deepEqual(found, { prefix: "a", ioBytesPerSecond: 5 });
 });
@@ -127,10 +128,10 @@ Deno.test("The counts of a front go on when it is started anew", async () => {
 
 Deno.test("Probes and status speak for the worst thread", async () => {
   const keyed = (bytesByKeyId: Record<string, number>) => () => ({ keyId: "new", bytesByKeyId });
-  using one = machine({ encryption: keyed({ new: 1 }) }, {
-    shortage: "no room",
-    encryption: keyed({ new: 2, old: 4 }),
-  });
+  using one = machine(
+    { encryption: keyed({ new: 1 }) },
+    { shortage: "no room", encryption: keyed({ new: 2, old: 4 }) },
+  );
   Object.assign(one.first.cluster, { lagMs: 5 });
   Object.assign(one.second.cluster, { lagMs: 700 });
   equal((await one.ask("/replica")).lagMs, 700);

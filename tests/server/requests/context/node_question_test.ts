@@ -29,11 +29,10 @@ Deno.test("NodeQuestion.ask() has the answers of those that tell, its own first"
     kind: "x",
     answer: (word: string) => `own ${word}`,
   });
-  deepEqual([...await question.ask("hello", 1)], [
-    ["node1", "own hello"],
-    ["node2", "two"],
-    ["node5", "five"],
-  ]);
+  deepEqual(
+    [...await question.ask("hello", 1)],
+    [["node1", "own hello"], ["node2", "two"], ["node5", "five"]],
+  );
 });
 
 Deno.test("NodeQuestion answers others", async () => {

@@ -56,13 +56,16 @@ Deno.test("a body does not keep the large buffers of its small reads", async () 
   const buffer = new Uint8Array(65_536);
   const letters = [..."abc"];
   // Each read overwrites the buffer, so a view that was kept would show the last letter.
-  const body = new ReadableStream<Uint8Array>({
-    pull(controller) {
-      const letter = letters.shift();
-      if (letter === undefined) controller.close();
-      else controller.enqueue(buffer.fill(letter.charCodeAt(0)).subarray(0, 2));
+  const body = new ReadableStream<Uint8Array>(
+    {
+      pull(controller) {
+        const letter = letters.shift();
+        if (letter === undefined) controller.close();
+        else controller.enqueue(buffer.fill(letter.charCodeAt(0)).subarray(0, 2));
+      },
     },
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
   equal((await h.send("PUT", "/v1/kv/a", { body })).status, 200);
   equal(await (await h.send("GET", "/v1/kv/a")).text(), "aabbcc");
 });
@@ -151,17 +154,20 @@ Deno.test("a small body that arrives after its timeout or revocation takes no ad
     const body = Promise.withResolvers<Uint8Array<ArrayBuffer>>();
     const caller = { tenant: "", isEnded: false };
     let admittedCount = 0;
-    const reading = bodies.read({
-      request: { bytes: () => body.promise } as Request,
-      startedAtMs: clock.monotonicMs(),
-      deadlineMs: clock.monotonicMs() + 1_000,
-      caller,
-      header: (name) => name === "content-length" ? "1" : null,
-      bodyReceived(bytes) {
-        admittedCount++;
-        return bytes;
+    const reading = bodies.read(
+      {
+        request: { bytes: () => body.promise } as Request,
+        startedAtMs: clock.monotonicMs(),
+        deadlineMs: clock.monotonicMs() + 1_000,
+        caller,
+        header: (name) => name === "content-length" ? "1" : null,
+        bodyReceived(bytes) {
+          admittedCount++;
+          return bytes;
+        },
       },
-    }, { sizeBytesMax: mebibyte, code: "request_too_large" });
+      { sizeBytesMax: mebibyte, code: "request_too_large" },
+    );
     if (outcome === "request_timeout") clock.advance(2_000);
     caller.isEnded = outcome === "unauthorized";
     timeouts.endRevoked();
@@ -181,16 +187,19 @@ Deno.test("a large body is joined in time slices, and a small one at once", asyn
     const timeouts = new Timeouts(clock, new AbortController().signal);
     const bodies = new BodyReader(timeouts, clock);
     const chunks = Array.from({ length: count }, (_, at) => new Uint8Array(mebibyte).fill(at));
-    const bytes = await bodies.read({
-      request: new Request("http://localhost", {
-        method: "PUT",
-        body: ReadableStream.from(chunks),
-      }),
-      startedAtMs: 0,
-      deadlineMs: Infinity,
-      caller: { tenant: "" },
-      header: () => null,
-    }, { sizeBytesMax: 8 * mebibyte, code: "request_too_large" });
+    const bytes = await bodies.read(
+      {
+        request: new Request("http://localhost", {
+          method: "PUT",
+          body: ReadableStream.from(chunks),
+        }),
+        startedAtMs: 0,
+        deadlineMs: Infinity,
+        caller: { tenant: "" },
+        header: () => null,
+      },
+      { sizeBytesMax: 8 * mebibyte, code: "request_too_large" },
+    );
     deepEqual(bytes, await new Blob(chunks).bytes());
     equal(pauseCount, count === 2 ? 0 : count + 1);
   }

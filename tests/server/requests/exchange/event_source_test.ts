@@ -37,10 +37,9 @@ Deno.test("a starting node tells an EventSource of another origin to reconnect",
     new Request("http://localhost/v1/watch", { headers: { ...browser, origin } }),
   );
   const { status, headers } = response;
-  deepEqual([status, headers.get("content-type"), headers.get("access-control-allow-origin")], [
-    200,
-    accept,
-    origin,
-  ]);
+  deepEqual(
+    [status, headers.get("content-type"), headers.get("access-control-allow-origin")],
+    [200, accept, origin],
+  );
   match(await response.text(), /^retry: \d{4}\n: no_leader\n$/);
 });

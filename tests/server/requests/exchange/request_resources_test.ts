@@ -12,9 +12,10 @@ Deno.test("A write is admitted as of the end of its body, so a slow upload does 
     };
   }
   const reading = Promise.withResolvers<ReadableStreamDefaultController<Uint8Array>>();
-  const body = new ReadableStream<Uint8Array>({ pull: (one) => reading.resolve(one) }, {
-    highWaterMark: 0,
-  });
+  const body = new ReadableStream<Uint8Array>(
+    { pull: (one) => reading.resolve(one) },
+    { highWaterMark: 0 },
+  );
   const response = send("PUT", "/v1/kv/a", { body, headers: { "content-length": "1" } });
   const controller = await reading.promise;
   clock.advance(700);

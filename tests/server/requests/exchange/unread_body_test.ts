@@ -124,9 +124,10 @@ Deno.test("a listener notices the body of a GET, and one without a length", asyn
     try {
       const { host } = new URL(url);
       for (const [sent, status, more] of [[body, 400], [body, 400, { host }], ["", 200]] as const) {
-        const stream = session.request({ ":method": "DELETE", ":path": path, ...more }, {
-          endStream: false,
-        });
+        const stream = session.request(
+          { ":method": "DELETE", ":path": path, ...more },
+          { endStream: false },
+        );
         stream.end(sent);
         const [headers] = await once(stream, "response");
         await once(stream.resume(), "close");

@@ -4,8 +4,10 @@ import { noArchives, problem } from "../../../support/server/harness.ts";
 import { Forwarding } from "./forwarding_fixture.ts";
 
 const away = noArchives({
-  states:
-    () => [archiveState({ archiverId: 3 }), archiveState({ target: "s3://b/a", archiverId: 2 })],
+  states: () => [
+    archiveState({ archiverId: 3 }),
+    archiveState({ target: "s3://b/a", archiverId: 2 }),
+  ],
 });
 
 Deno.test("A request about an archive goes to the node that works for it", async () => {

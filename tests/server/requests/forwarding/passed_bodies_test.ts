@@ -27,10 +27,13 @@ async function open() {
   let pieceCount = 0;
   const id = sender.bodies.send(
     1,
-    new ReadableStream({
-      pull: (controller) => controller.enqueue(Uint8Array.of(++pieceCount)),
-      cancel: () => void cancelCount++,
-    }, { highWaterMark: 0 }),
+    new ReadableStream(
+      {
+        pull: (controller) => controller.enqueue(Uint8Array.of(++pieceCount)),
+        cancel: () => void cancelCount++,
+      },
+      { highWaterMark: 0 },
+    ),
   );
   const read = () => reader.bodies.receive(2, id, { endsAtClosing: true }).getReader();
   return { scheduler, hub, reader, sender, read, cancelCount: () => cancelCount };
@@ -56,12 +59,15 @@ Deno.test("PassedBodies waits for a piece for as long as the sender is there", a
   const piece = Promise.withResolvers<void>();
   const id = sender.bodies.send(
     1,
-    new ReadableStream({
-      pull: async (controller) => {
-        await piece.promise;
-        controller.enqueue(Uint8Array.of(9));
+    new ReadableStream(
+      {
+        pull: async (controller) => {
+          await piece.promise;
+          controller.enqueue(Uint8Array.of(9));
+        },
       },
-    }, { highWaterMark: 0 }),
+      { highWaterMark: 0 },
+    ),
   );
   const reading = reader.bodies.receive(2, id, { endsAtClosing: true }).getReader().read();
   await scheduler.run(300_000);
@@ -92,12 +98,15 @@ Deno.test("PassedBodies ends a body whose reader was lost while it waited for a 
   const piece = Promise.withResolvers<void>();
   const id = sender.bodies.send(
     1,
-    new ReadableStream({
-      pull: async (controller) => {
-        await piece.promise;
-        controller.enqueue(Uint8Array.of(9));
+    new ReadableStream(
+      {
+        pull: async (controller) => {
+          await piece.promise;
+          controller.enqueue(Uint8Array.of(9));
+        },
       },
-    }, { highWaterMark: 0 }),
+      { highWaterMark: 0 },
+    ),
   );
   const reading = reader.bodies.receive(2, id, { endsAtClosing: true }).getReader().read();
   reading.catch(() => undefined);

@@ -160,10 +160,13 @@ Deno.test("a stream ends at the node that answers once the client has gone", asy
   const cancelled = Promise.withResolvers<void>();
   let pullCount = 0;
   const endless = () =>
-    new ReadableStream<Uint8Array>({
-      pull: (controller) => controller.enqueue(Uint8Array.of(++pullCount)),
-      cancel: () => cancelled.resolve(),
-    }, { highWaterMark: 0 });
+    new ReadableStream<Uint8Array>(
+      {
+        pull: (controller) => controller.enqueue(Uint8Array.of(++pullCount)),
+        cancel: () => cancelled.resolve(),
+      },
+      { highWaterMark: 0 },
+    );
   const headers = { "content-type": "application/x-ndjson" };
   await using given = await Forwarding.open(() => new Response(endless(), { headers }));
   const reader = (await given.app.request("/v1/kv")).body?.getReader();
@@ -176,9 +179,10 @@ Deno.test("a stream ends at the node that answers once the client has gone", asy
 
 Deno.test("a stream that breaks at the node that answers breaks for the client", async () => {
   const broken = () =>
-    new ReadableStream<Uint8Array>({
-      pull: (controller) => controller.error(new Error("The disk fails")),
-    }, { highWaterMark: 0 });
+    new ReadableStream<Uint8Array>(
+      { pull: (controller) => controller.error(new Error("The disk fails")) },
+      { highWaterMark: 0 },
+    );
   const headers = { "content-type": "application/x-ndjson" };
   await using given = await Forwarding.open(() => new Response(broken(), { headers }));
   const response = await given.app.request("/v1/kv");

@@ -24,9 +24,11 @@ function parsing(): Disposable & { length: number } {
 Deno.test("a body that its route does not take is refused without being parsed", async () => {
   const rights = [{ prefix: "a/", can: "read" }];
   const h = harness({ tokens: [{ name: "root", token: "root" }] });
-  const issued = await h.post("/v1/admin/tokens", { name: "app", rights }, {
-    authorization: "Bearer root",
-  });
+  const issued = await h.post(
+    "/v1/admin/tokens",
+    { name: "app", rights },
+    { authorization: "Bearer root" },
+  );
   const headers = { ...json, authorization: `Bearer ${(await issued.json()).token}` };
   const body = `{${numbersTo(100_000).map((at) => `"f${at}":1`)}}`;
   using parsed = parsing();

@@ -62,9 +62,10 @@ Deno.test("a former primary serves only reads that accept its stale data", () =>
       await pair.switchOver();
       const session = await caller.connect(["http://west0"]).set("k", 3);
       await pair.sites.clock.sleep(3_000);
-      const refused = [["/v1/kv/k?consistency=bounded&max_staleness=1s"], [
-        `/v1/kv/k?at=${session}`,
-      ]] as const;
+      const refused = [
+        ["/v1/kv/k?consistency=bounded&max_staleness=1s"],
+        [`/v1/kv/k?at=${session}`],
+      ] as const;
       for (const [path, body] of [...linearizableReads, ...refused]) {
         equal(await caller.outcome(`east0${path}`, body), "503 former-primary", path);
       }

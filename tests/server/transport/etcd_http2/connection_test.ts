@@ -142,11 +142,10 @@ Deno.test("Http2Connection reads padding, priorities, extensions and trailers, b
   );
   for (const byte of [...greeting, ...frames]) peer.connection.receive(Uint8Array.of(byte));
   await peer.send();
-  deepEqual([peer.errors, [...peer.streams[0].read()], peer.streams[0].isInputOver], [
-    [],
-    [7],
-    true,
-  ]);
+  deepEqual(
+    [peer.errors, [...peer.streams[0].read()], peer.streams[0].isInputOver],
+    [[], [7], true],
+  );
   deepEqual(peer.frames.filter(({ type }) => type === PING).map(({ payload }) => `${payload}`), [
     "12345678",
   ]);
@@ -231,11 +230,10 @@ Deno.test("Http2Connection.shutdown() refuses new streams, and completes the ope
   await peer.send(call(3, "/"));
   responding(5)(peer.streams[0]);
   await peer.send();
-  deepEqual([peer.errors, peer.body(1).length, peer.socket.writable], [
-    [[0, 0], [3, refusedStream]],
-    5,
-    false,
-  ]);
+  deepEqual(
+    [peer.errors, peer.body(1).length, peer.socket.writable],
+    [[[0, 0], [3, refusedStream]], 5, false],
+  );
   peer.connection.tick(2_000);
   ok(peer.socket.destroyed);
 });

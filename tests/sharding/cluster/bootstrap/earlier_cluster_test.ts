@@ -90,10 +90,10 @@ const fail = (): Promise<never> =>
 const hang = (): Promise<never> => new Promise(() => {});
 
 /** The ways to create a cluster: three initial members, and a single node. */
-const shapes = [{ started: names, founders: undefined }, {
-  started: ["a"],
-  founders: "none",
-}] as const;
+const shapes = [
+  { started: names, founders: undefined },
+  { started: ["a"], founders: "none" },
+] as const;
 
 function begunAs({ started, founders }: typeof shapes[number], bootstrap: BootstrapChecks) {
   const world = new FoundingWorld(names);

@@ -254,10 +254,13 @@ Deno.test("recoverQuorum() refuses a folder that lacks a placed shard, and recov
   await member.put("k0", "later");
   await alone.scheduler.run(2_000);
   const view = await alone.scheduler.until(member.node.cluster.view(member.soon));
-  deepEqual([view.replicaCount, view.shards.map(({ leader }) => leader)], [undefined, [
-    name,
-    name,
-  ]]);
+  deepEqual(
+    [view.replicaCount, view.shards.map(({ leader }) => leader)],
+    [undefined, [
+      name,
+      name,
+    ]],
+  );
   deepEqual(member.fatal, []);
   await alone.scheduler.until(member.node.close());
 });

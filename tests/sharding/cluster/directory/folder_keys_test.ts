@@ -66,10 +66,11 @@ Deno.test("openFolderKeys() refuses a missing or wrong key by its id, and change
   // Now only the table has the old key.
   await restart(disk);
   const before = filesOf(disk, dataDirectory);
-  const cases = [[ringOf("third", "new"), "old"], [forgedRing("new"), "new"], [
-    undefined,
-    "new",
-  ]] as const;
+  const cases = [
+    [ringOf("third", "new"), "old"],
+    [forgedRing("new"), "new"],
+    [undefined, "new"],
+  ] as const;
   for (const [keys, id] of cases) {
     disk.keys = keys;
     const refusal = { code: "key_missing", message: new RegExp(`with the key ${id},`) };

@@ -34,11 +34,10 @@ Deno.test("withImport() follows the archive, and a late import revives nothing",
   });
   deepEqual(digestsOf(withImport(revoked, first).access), ["b1"]);
   const state = withImport(revoked, { ...importOf(2, tokenOf("b", "b2")), quotas: [] });
-  deepEqual([digestsOf(state.access), state.access.quotas, state.access.isClosed], [
-    ["b2"],
-    [],
-    true,
-  ]);
+  deepEqual(
+    [digestsOf(state.access), state.access.quotas, state.access.isClosed],
+    [["b2"], [], true],
+  );
   equal(state.settings.splitSizeBytes, 2);
   deepEqual(withImport(state, first), state);
 });

@@ -71,11 +71,10 @@ Deno.test("withPlacementChange() keeps each holder and the floor until the last 
       for (const nodeId of nodes) named.add(nodeId);
       const holders = [...named].sort();
       const { placement } = state.current[0];
-      deepEqual([placement?.holders, placement?.before, placement?.floor], [
-        holders,
-        [1, 2],
-        floor,
-      ]);
+      deepEqual(
+        [placement?.holders, placement?.before, placement?.floor],
+        [holders, [1, 2], floor],
+      );
       equal(codeOf(state, late), "changing");
     }
     deepEqual(changed(state, movedOf(state)).current[0].placement?.holders, moves.at(-1));

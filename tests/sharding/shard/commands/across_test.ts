@@ -249,10 +249,13 @@ Deno.test("The home shard decides about the whole, once, and puts all answers in
     undefined,
     undefined,
   ]);
-  deepEqual([decided.isOwn, result.version, result.numbers], [true, home.replica.lastVersion, [
-    3,
-    5,
-  ]]);
+  deepEqual(
+    [decided.isOwn, result.version, result.numbers],
+    [true, home.replica.lastVersion, [
+      3,
+      5,
+    ]],
+  );
   clock.micros += 1_000;
   const again = home.step(decideOf("two"), request);
   deepEqual(again, { outcome: "decided", isOwn: false, result });

@@ -9,10 +9,10 @@ Deno.test("A delete writes nothing where the key has no value", () => {
   ]);
   deepEqual(store.store.dump(), []);
   const both = transaction({
-    mutations: [{ op: "set", key: "a", value: { bytes: new Uint8Array(1), contentType: "a/b" } }, {
-      op: "delete",
-      key: "a",
-    }],
+    mutations: [
+      { op: "set", key: "a", value: { bytes: new Uint8Array(1), contentType: "a/b" } },
+      { op: "delete", key: "a" },
+    ],
   });
   store.run(6, both);
   deepEqual(store.store.dump(), []);

@@ -141,11 +141,10 @@ Deno.test("A lock keeps the way to its number through a restart, and the record 
   const links = settingsOf(1);
   shard.run(setLinks(links));
   shard.run(putJson("k", 10));
-  const mutations = [{ op: "add", key: "k", operand: 0.5 }, {
-    op: "max",
-    key: "k",
-    operand: 20,
-  }] as const;
+  const mutations = [
+    { op: "add", key: "k", operand: 0.5 },
+    { op: "max", key: "k", operand: 20 },
+  ] as const;
   shard.prepare("t", transaction({ mutations }));
   const version = shard.elsewhere();
   shard.replica.locks.reload(shard.engine);

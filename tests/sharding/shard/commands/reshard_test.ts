@@ -68,11 +68,10 @@ Deno.test("A shard that has ceded applies no command of a client, and closes no 
   deepEqual([shard.run(put), shard.run(cede(2))], ["committed", "committed"]);
   const { lastVersion } = shard.replica;
   const rule = { kind: "retention", prefix: "a", rule: undefined } as const;
-  deepEqual([shard.run(put), shard.run(rule), shard.run(cede(2))], [
-    "blocked",
-    "blocked",
-    "committed",
-  ]);
+  deepEqual(
+    [shard.run(put), shard.run(rule), shard.run(cede(2))],
+    ["blocked", "blocked", "committed"],
+  );
   deepEqual([shard.replica.closedVersion, shard.replica.newestVersion], [lastVersion, lastVersion]);
   shard.run(reclaim(3));
   equal(shard.run(put), "committed");

@@ -230,9 +230,10 @@ Deno.test("No check matches the write of an earlier member", () => {
 
 Deno.test("A member is not decided after a later one", () => {
   const shards = new Shards();
-  shards.prepare({ mutations: [add("a")], checks: [{ key: "b", version: null }] }, {
-    mutations: [add("b")],
-  });
+  shards.prepare(
+    { mutations: [add("a")], checks: [{ key: "b", version: null }] },
+    { mutations: [add("b")] },
+  );
   shards.commit(1);
   equal(shards.decide(0).outcome, "deferred");
 });

@@ -36,11 +36,10 @@ Deno.test("A transaction reads and checks the state before its mutations", () =>
     2,
     transaction({
       checks: [{ key: "a", version: 1 }, { key: "b", version: null }],
-      mutations: [{ op: "set", key: "a", value: text("new") }, {
-        op: "set",
-        key: "b",
-        value: text("b"),
-      }],
+      mutations: [
+        { op: "set", key: "a", value: text("new") },
+        { op: "set", key: "b", value: text("b") },
+      ],
       reads: ["a", "b"],
     }),
   );

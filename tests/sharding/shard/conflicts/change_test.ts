@@ -14,11 +14,10 @@ Deno.test("localWrites() writes only the key for a plain put, and for a delete t
   const [east] = sites();
   same([east.put(undefined).length, east.put("1").length], [1, 1]);
   east.links = { ...east.links, prefixes: [] };
-  same([east.add(1).length, east.put("1", { expiry: 9e9 }).length, east.put(undefined).length], [
-    1,
-    1,
-    1,
-  ]);
+  same(
+    [east.add(1).length, east.put("1", { expiry: 9e9 }).length, east.put(undefined).length],
+    [1, 1, 1],
+  );
 });
 
 Deno.test("localWrites() keeps up the record of a key that was linked once", () => {

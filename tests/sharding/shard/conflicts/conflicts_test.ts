@@ -80,10 +80,10 @@ for (const [layout, open] of Object.entries(layouts)) {
     }
     deepEqual(marks, [false, true, true, undefined]);
     const { versions } = await until(database.history("k3", { ...member.soon, limit: 9 }));
-    deepEqual(versions.map(({ kind, cluster }) => [kind, cluster]), [["delete", "west"], [
-      "set",
-      undefined,
-    ]]);
+    deepEqual(versions.map(({ kind, cluster }) => [kind, cluster]), [
+      ["delete", "west"],
+      ["set", undefined],
+    ]);
 
     const last = await until(east.put("k1", "last"));
     const told = async (watch: Watch) => {

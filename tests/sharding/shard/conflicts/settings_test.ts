@@ -19,11 +19,10 @@ Deno.test("linksOf() has the last settings, and a new past after a restore", () 
     const declarations = withNewPast(catalog.declarations ?? [], { to: version, clusterId });
     return linksOf({ declarations }, { after: version, before: version + 9 });
   });
-  same([first?.isRestored, first?.pasts.map(({ after }) => after), again], [
-    true,
-    [0, version],
-    first,
-  ]);
+  same(
+    [first?.isRestored, first?.pasts.map(({ after }) => after), again],
+    [true, [0, version], first],
+  );
   notEqual(first?.pasts[1].identity, other?.pasts[1].identity);
   equal(linksOf(catalog, { after: version - 3, before: version - 1 })?.isRestored, false);
 });

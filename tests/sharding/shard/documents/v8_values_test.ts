@@ -83,13 +83,10 @@ const address = { city: "Wien" };
 /** Values that JSON would change, each with its fields. Every kind of object comes before a second `day`. */
 const inexact: readonly (readonly [unknown, unknown])[] = [
   [[undefined, NaN, -Infinity, -0, "a\ud800"], [null, null, null, 0, "a\ufffd"]],
-  [[0n, -7n, 2n ** 53n - 1n, -(2n ** 64n), 2n ** 600n], [
-    0,
-    -7,
-    2 ** 53 - 1,
-    `${-(2n ** 64n)}`,
-    null,
-  ]],
+  [
+    [0n, -7n, 2n ** 53n - 1n, -(2n ** 64n), 2n ** 600n],
+    [0, -7, 2 ** 53 - 1, `${-(2n ** 64n)}`, null],
+  ],
   [[new Set(["x", 1n]), new Map([[{}, [1]]]), /a+/g], [["x", 1], {}, {}]],
   [[buffer, new Uint8Array(buffer, 1, 2), new Uint16Array(3)], [{}, {}, {}]],
   [[address, address], [address, {}]],

@@ -113,10 +113,13 @@ Deno.test("duplicates block an index upgrade until they are resolved, and a rest
   await cluster.run(4_000);
 
   for (
-    const [to, states] of [[blockedAt, [["doubles", true], [undefined, false]]], [upgradedAt, [[
-      undefined,
-      true,
-    ]]]] as const
+    const [to, states] of [
+      [blockedAt, [["doubles", true], [undefined, false]]],
+      [upgradedAt, [[
+        undefined,
+        true,
+      ]]],
+    ] as const
   ) {
     const disk = new MemoryDisk();
     await restoreFolder({

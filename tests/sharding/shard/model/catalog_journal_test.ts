@@ -45,10 +45,11 @@ Deno.test("withJournaled() keeps all that is needed from the horizon on, and no 
 
 Deno.test("withJournaled() puts a declaration that is settled late in its place", () => {
   const set = (catalog: Catalog, prefix: string, version: number) =>
-    withJournaled(catalog, { action: "set_partitions", prefix, unit: "day", keepMicros: 0 }, {
-      version,
-      horizon: 0,
-    });
+    withJournaled(
+      catalog,
+      { action: "set_partitions", prefix, unit: "day", keepMicros: 0 },
+      { version, horizon: 0 },
+    );
   const { declarations } = set(set(emptyCatalog, "a", 9), "b", 7);
   deepEqual(declarations?.map(({ version }) => version), [7, 9]);
 });

@@ -222,10 +222,12 @@ Deno.test("test compares numbers by all their digits", () => {
     ok(holds(left, right), left);
   }
   for (
-    const [left, right] of [["9007199254740993", "9007199254740992"], ["1", "10"], ["1", "-1"], [
-      "1",
-      '"1"',
-    ]]
+    const [left, right] of [
+      ["9007199254740993", "9007199254740992"],
+      ["1", "10"],
+      ["1", "-1"],
+      ["1", '"1"'],
+    ]
   ) {
     ok(!holds(left, right), left);
   }

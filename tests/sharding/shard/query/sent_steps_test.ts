@@ -34,9 +34,12 @@ function resultThrough(planned: typeof index): StepResult {
 Deno.test("steps and their results are sent as release 0.6.0 sends them", async () => {
   const result = await askForStep({ ...step, course: { index } }, (sent) => {
     const { query: { rules, where }, hasPositions, course } = sent;
-    deepEqual([rules, where[0].field, hasPositions, course], ["exact", ["t", "0"], true, {
-      index: flagged,
-    }]);
+    deepEqual(
+      [rules, where[0].field, hasPositions, course],
+      ["exact", ["t", "0"], true, {
+        index: flagged,
+      }],
+    );
     const received = receivedStep(sent);
     deepEqual([received.query.where, received.course], [step.query.where, { index }]);
     const response = sentResult(resultThrough(index), sent);

@@ -11,9 +11,12 @@ const step: QueryStep = {
 const large = [..."abcd"].map((key) => jsonEntry(key, "x".repeat(20_000)));
 
 Deno.test("walkStep() ends at each of its bounds, and says if the range has more", async () => {
-  const bounds = [{ limit: 1 }, { examinedCountMax: 2 }, { examinedSizeBytesMax: 50_000 }, {
-    limit: 4,
-  }];
+  const bounds = [
+    { limit: 1 },
+    { examinedCountMax: 2 },
+    { examinedSizeBytesMax: 50_000 },
+    { limit: 4 },
+  ];
   const results = await Promise.all(bounds.map((bound) => laneOver(large)({ ...step, ...bound })));
   deepEqual(results.map(({ reached }) => reached), ["a", "b", "c", undefined]);
   // A view would keep more in memory.

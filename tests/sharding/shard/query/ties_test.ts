@@ -125,10 +125,12 @@ for (const laneCount of [1, 3]) {
 
 Deno.test("The estimate of a page counts its ties, whether they are scanned or sorted", async () => {
   const few = rowsOf(6_000, (at) => ({ state: at % 30, at }));
-  const cases = [[even, "by state"], [even, "state=s1 by state"], [few, "by state"], [
-    even,
-    "by state,b",
-  ]] as const;
+  const cases = [
+    [even, "by state"],
+    [even, "state=s1 by state"],
+    [few, "by state"],
+    [even, "by state,b"],
+  ] as const;
   for (const [rows, text] of cases) {
     const pages = await checkPages(rows, lanesOf(rows, "state,at", 1), { text, limit: 100 });
     const { examined, estimated } = pages[0];

@@ -34,12 +34,11 @@ function read(
   options: Partial<HistoryOptions> = {},
   clock = new SlowClock(),
 ): Promise<KeyHistory> {
-  return readHistory("ka", { deadlineMs: Infinity, limit: 100, ...options }, {
-    store,
-    clock,
-    horizons,
-    version: 1_000,
-  });
+  return readHistory(
+    "ka",
+    { deadlineMs: Infinity, limit: 100, ...options },
+    { store, clock, horizons, version: 1_000 },
+  );
 }
 
 /** Returns versions as text. */

@@ -56,11 +56,10 @@ const reads: Readonly<Record<string, (store: Engine) => unknown>> = {
     equal(finishSteps(store.hasWrites({ ...span, through: 2_001 })), false);
   },
   "the probe of a revert": (store) =>
-    probe({ reads: [], writes: [], past: { key: "a", version: 2_002 } }, {
-      request: undefined,
-      store,
-      version: store.applied.lastVersion,
-    }),
+    probe(
+      { reads: [], writes: [], past: { key: "a", version: 2_002 } },
+      { request: undefined, store, version: store.applied.lastVersion },
+    ),
 };
 
 Deno.test("No read of a hot key walks the versions that it does not need", async () => {

@@ -120,9 +120,10 @@ Deno.test("A follower tells what it holds, and ends a hold that another leader's
   follower.apply(write(leader));
   equal(follower.replica.heartbeatPayload(), 0);
   let endedCount = 0;
-  const held = follower.replica.hold({ kind: "read", owner: "test" }, {
-    onEnded: () => endedCount++,
-  });
+  const held = follower.replica.hold(
+    { kind: "read", owner: "test" },
+    { onEnded: () => endedCount++ },
+  );
   equal(follower.replica.heartbeatPayload(), held.version);
   while (leader.replica.watermark <= held.version) {
     equal(held.isEnded, follower.engine.applied.horizons.userVersion > held.version);

@@ -280,11 +280,10 @@ Deno.test("Replica lists no holds for an entry or a note of a follower, while th
     return holders();
   };
   for (let count = 0; count < 3; count++) run(put);
-  deepEqual([follower.replica.heartbeatPayload(), held.isEnded, listCount], [
-    held.version,
-    false,
-    0,
-  ]);
+  deepEqual(
+    [follower.replica.heartbeatPayload(), held.isEnded, listCount],
+    [held.version, false, 0],
+  );
   run({ kind: "advance", horizons: leader.replica.drawRuleHorizons() });
   deepEqual([follower.replica.heartbeatPayload(), held.isEnded], [0, true]);
 });

@@ -202,8 +202,9 @@ class Resuming {
     const take = ({ events, through, isNewest }: CatchUpPiece): void => {
       this.versions.getOrInsert(key, []).push(...events.map(({ version }) => version));
       if (isNewest) this.live.add(key);
-      else {this.fixture.clock.setTimer(delayMs, () =>
-          this.follow(key, { after: through, delayMs }));}
+      else {
+        this.fixture.clock.setTimer(delayMs, () => this.follow(key, { after: through, delayMs }));
+      }
     };
     this.#asking.want({ after, range: prefixRange(key), take });
   }

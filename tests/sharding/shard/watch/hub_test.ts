@@ -261,11 +261,10 @@ Deno.test("a hold that an operator ends ends its watches", async () => {
   fixture.apply([["a", "1"]]);
   fixture.apply([["a", "2"]]);
   const [own] = [...fixture.holds].filter(({ holder }) => holder.owner === "ada");
-  deepEqual([own.version, own.options.readsChanges, own.options.range], [
-    first - 1,
-    true,
-    prefixRange("a"),
-  ]);
+  deepEqual(
+    [own.version, own.options.readsChanges, own.options.range],
+    [first - 1, true, prefixRange("a")],
+  );
   fixture.endHold(own);
   const reset = await told(lagging);
   equal(reset !== "waits" && reset?.kind === "reset" && reset.reason, "released");

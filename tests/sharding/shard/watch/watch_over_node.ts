@@ -76,12 +76,10 @@ export const nodeCriteria: Readonly<Record<string, () => Promise<void>>> = {
     for (let count = 0; count < 50; count++) await node.commit(put("a", `${count}`));
     await node.node.vacuum();
     const [holder] = node.database.holders();
-    deepEqual([holder.kind, holder.owner, holder.version, holder.isHoldingBack], [
-      "watch",
-      "test",
-      start - 1,
-      true,
-    ]);
+    deepEqual(
+      [holder.kind, holder.owner, holder.version, holder.isHoldingBack],
+      ["watch", "test", start - 1, true],
+    );
     const events = await take(watch, 51);
     equal(eventText(events[50], true).endsWith("set a 49 was 48"), true);
     watch.close();

@@ -25,27 +25,31 @@ async function send(
   const value = { bytes: new Uint8Array(script.sizeBytes ?? 1), contentType: "a/b" };
   const operations = keys.map((key): BatchOperation => ({ op: "set", key, value }));
   const sent: (number | number[])[] = [];
-  const results = await runBatch(operations, { deadlineMs: Infinity, request: identity(0, 1) }, {
-    // Time stands still, so that no time slice ends.
-    clock: Object.assign(new SystemClock(), { monotonicMs: () => 0 }),
-    get: () => fail("stopped"),
-    hold: () => fail("stopped"),
-    propose(_command, { request }) {
-      const index = Number.parseInt(request?.id.toHex() ?? "", 16);
-      sent.push(index);
-      return script.alone?.(index) ?? Promise.resolve(committed);
-    },
-    commands: () => ({
-      shardOf: (key) => script.shardOf?.(key) ?? key.charCodeAt(0),
-      prepare: (command, index) =>
-        script.mustRunAlone?.(index) ? undefined : batchOf([command], index).operations[0],
-      run({ operations }, onDoubt) {
-        const indexes = operations.map(({ index }) => index);
-        sent.push(indexes);
-        return script.together?.(indexes, onDoubt) ?? commitAll(indexes);
+  const results = await runBatch(
+    operations,
+    { deadlineMs: Infinity, request: identity(0, 1) },
+    {
+      // Time stands still, so that no time slice ends.
+      clock: Object.assign(new SystemClock(), { monotonicMs: () => 0 }),
+      get: () => fail("stopped"),
+      hold: () => fail("stopped"),
+      propose(_command, { request }) {
+        const index = Number.parseInt(request?.id.toHex() ?? "", 16);
+        sent.push(index);
+        return script.alone?.(index) ?? Promise.resolve(committed);
       },
-    }),
-  });
+      commands: () => ({
+        shardOf: (key) => script.shardOf?.(key) ?? key.charCodeAt(0),
+        prepare: (command, index) =>
+          script.mustRunAlone?.(index) ? undefined : batchOf([command], index).operations[0],
+        run({ operations }, onDoubt) {
+          const indexes = operations.map(({ index }) => index);
+          sent.push(indexes);
+          return script.together?.(indexes, onDoubt) ?? commitAll(indexes);
+        },
+      }),
+    },
+  );
   const outcomes = results.map((one) =>
     one.kind === "write" ? one.result.outcome : (one as { error: ShardError }).error.code
   );

@@ -51,11 +51,10 @@ export class RandomRequests {
       () => ({ success: [this.#put(this.#key("a")), this.#put(this.#key("b")), this.#range()] }),
       () => ({
         success: [{
-          requestPut: this.#pick([{ key, ignoreValue: true }, {
-            key,
-            value: this.#value(),
-            ignoreLease: true,
-          }]),
+          requestPut: this.#pick([
+            { key, ignoreValue: true },
+            { key, value: this.#value(), ignoreLease: true },
+          ]),
         }],
       }),
       // An update by Kubernetes.

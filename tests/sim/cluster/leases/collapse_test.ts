@@ -114,9 +114,11 @@ for (const upset of fewOf(1, upsets)) {
     equal((await cluster.keys()).length, keys.length);
     // Both are collapsed. The first leaves its lease.
     await cluster.ok(`PUT kv/${leased[0]}`, { id: 1, a: 1, tags: [2, 3] });
-    await cluster.ok(`PATCH kv/${leased[1]}`, { a: 1, tags: [2, 50] }, {
-      headers: { "content-type": "application/merge-patch+json" },
-    });
+    await cluster.ok(
+      `PATCH kv/${leased[1]}`,
+      { a: 1, tags: [2, 50] },
+      { headers: { "content-type": "application/merge-patch+json" } },
+    );
     await checkedEntryCount(cluster);
     await compareQueries(cluster);
 

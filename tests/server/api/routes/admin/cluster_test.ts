@@ -69,20 +69,16 @@ Deno.test("GET /v1/events lists the oldest first, after a sequence number", asyn
 });
 
 const orders: [string, object, object][] = [
-  ["add", { name: "n4", peerAddress: "h:1", role: "learner", zone: "z" }, {
-    kind: "add",
-    name: "n4",
-    peerAddress: "h:1",
-    role: "learner",
-    zone: "z",
-  }],
-  ["add", { name: "n4", peerAddress: "h:1" }, {
-    kind: "add",
-    name: "n4",
-    peerAddress: "h:1",
-    role: "data",
-    zone: "",
-  }],
+  [
+    "add",
+    { name: "n4", peerAddress: "h:1", role: "learner", zone: "z" },
+    { kind: "add", name: "n4", peerAddress: "h:1", role: "learner", zone: "z" },
+  ],
+  [
+    "add",
+    { name: "n4", peerAddress: "h:1" },
+    { kind: "add", name: "n4", peerAddress: "h:1", role: "data", zone: "" },
+  ],
   ["remove", { name: "n4" }, { kind: "remove", name: "n4", isForced: false }],
   ["remove", { name: "n4", force: true }, { kind: "remove", name: "n4", isForced: true }],
   ["promote", { name: "n4" }, { kind: "promote", name: "n4" }],
@@ -92,22 +88,22 @@ const orders: [string, object, object][] = [
   ["drain", { name: "n1" }, { kind: "drain", name: "n1" }],
   ["drain", { name: "n1", shards: true }, { kind: "drain", name: "n1", isEmptying: true }],
   ["undrain", { name: "n1" }, { kind: "undrain", name: "n1" }],
-  ["settings", { autoReplaceAfter: "5m" }, {
-    kind: "set",
-    settings: { autoReplaceAfterMs: 300_000 },
-  }],
+  [
+    "settings",
+    { autoReplaceAfter: "5m" },
+    { kind: "set", settings: { autoReplaceAfterMs: 300_000 } },
+  ],
   ["settings", { leaderLayout: "spread" }, { kind: "set", settings: { leaderLayout: "spread" } }],
-  ["settings", { splitSizeBytes: 0, splitWritesPerSecond: 9 }, {
-    kind: "set",
-    settings: { splitSizeBytes: 0, splitWritesPerSecond: 9 },
-  }],
-  ["move", { shard: 2, from: "n1", to: "n4", dryRun: true }, {
-    kind: "move",
-    shard: 2,
-    from: "n1",
-    to: "n4",
-    isDry: true,
-  }],
+  [
+    "settings",
+    { splitSizeBytes: 0, splitWritesPerSecond: 9 },
+    { kind: "set", settings: { splitSizeBytes: 0, splitWritesPerSecond: 9 } },
+  ],
+  [
+    "move",
+    { shard: 2, from: "n1", to: "n4", dryRun: true },
+    { kind: "move", shard: 2, from: "n1", to: "n4", isDry: true },
+  ],
   ["give-up", { names: ["n4"], dryRun: true }, { kind: "give_up", names: ["n4"], isDry: true }],
   ["rebalance", { replicas: 3 }, { kind: "rebalance", replicaCount: 3, isDry: undefined }],
   ["rebalance", { dryRun: true }, { kind: "rebalance", replicaCount: undefined, isDry: true }],
@@ -158,10 +154,10 @@ Deno.test("a refused change is 409 with its reason, and an unknown member 404", 
     409,
     "refused",
   );
-  deepEqual([refused.reason, refused.detail], [
-    "last_voter",
-    "Operation refused: it is the last voter",
-  ]);
+  deepEqual(
+    [refused.reason, refused.detail],
+    ["last_voter", "Operation refused: it is the last voter"],
+  );
   h.cluster.outcome = { isDone: false, code: "changing", reason: "wait" };
   const late = await h.post("/v1/admin/cluster/remove", { name: "node1" });
   equal((await problem(late, 409, "changing")).retryable, true);

@@ -55,10 +55,13 @@ Deno.test("an index over placed shards is declared, followed, listed and dropped
   ok(progress.totalBytes > 0 && progress.doneBytes === progress.totalBytes);
   const { sizeBytes, createdAt: _, ...shown } = result;
   ok(sizeBytes > 40 * 20);
-  deepEqual([state, shown], ["done", {
-    ...{ prefix: "c/", fields: "a,/2", unique: false, state: "ready" },
-    ...{ holders: null, progress: null, entries: 40, usedAt: null },
-  }]);
+  deepEqual(
+    [state, shown],
+    ["done", {
+      ...{ prefix: "c/", fields: "a,/2", unique: false, state: "ready" },
+      ...{ holders: null, progress: null, entries: 40, usedAt: null },
+    }],
+  );
   const own = `${path}?prefix=c/&fields=a,/2`;
   deepEqual(await send("PUT", own), { status: 200, body: result });
   deepEqual((await send("GET", path)).body, { indexes: [result] });
@@ -164,10 +167,13 @@ Deno.test("a second holder is 409 with the key of the first, in every route that
     (await follow((await send("PUT", `${path}?prefix=u/&fields=mail`, unique)).body.id)).at(-1);
   match((await build()).reason, /"u\/[ab]" and "u\/[ab]" have the same mail/);
   const [{ state, holders }] = (await send("GET", path)).body.indexes;
-  deepEqual([state, holders.map(({ key }: { key: string }) => key).sort()], ["failed", [
-    "u/a",
-    "u/b",
-  ]]);
+  deepEqual(
+    [state, holders.map(({ key }: { key: string }) => key).sort()],
+    ["failed", [
+      "u/a",
+      "u/b",
+    ]],
+  );
   await send("DELETE", "/v1/kv/u/b");
   equal((await build()).result.state, "ready");
   const set = { op: "set", key: "u/b", value: { mail: "x" } };

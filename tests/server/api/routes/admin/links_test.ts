@@ -155,9 +155,10 @@ Deno.test("a link that falls behind during its removal is kept", async () => {
 });
 
 Deno.test("a message of a peer needs a token, and may be large", async () => {
-  const h = linked({ answer: (message) => Promise.resolve(message) }, {
-    tokens: [{ name: "east", token: "secret" }],
-  });
+  const h = linked(
+    { answer: (message) => Promise.resolve(message) },
+    { tokens: [{ name: "east", token: "secret" }] },
+  );
   const body = new Uint8Array(5_000_000);
   await problem(await h.send("POST", "/v1/link", { body }), 401, "unauthorized");
   const headers = { authorization: "Bearer secret" };
@@ -166,9 +167,10 @@ Deno.test("a message of a peer needs a token, and may be large", async () => {
 
 Deno.test("a message that is held takes no place of a client, and ends with a stop", async () => {
   const held = Promise.withResolvers<AbortSignal>();
-  const h = linked({
-    answer: (_, { signal }) => (held.resolve(signal), new Promise(() => {})),
-  }, { requestCountMax: 1 });
+  const h = linked(
+    { answer: (_, { signal }) => (held.resolve(signal), new Promise(() => {})) },
+    { requestCountMax: 1 },
+  );
   const answer = h.send("POST", "/v1/link", { body: "a" });
   const signal = await held.promise;
   await put(h, "a", "1");

@@ -6,14 +6,17 @@ Deno.test("requests for statistics take turns, and one that is too late does no 
   const node = idleNode();
   const { promise, resolve } = Promise.withResolvers<void>();
   let callCount = 0;
-  const h = harness({}, {
-    ...node,
-    async prefixStatistics(...given) {
-      callCount++;
-      await promise;
-      return node.prefixStatistics(...given);
+  const h = harness(
+    {},
+    {
+      ...node,
+      async prefixStatistics(...given) {
+        callCount++;
+        await promise;
+        return node.prefixStatistics(...given);
+      },
     },
-  });
+  );
   const sent = ["1m", "1s", "1m"].map((timeout) =>
     h.send("GET", "/v1/admin/statistics", { headers: { "ankylo-timeout": timeout } })
   );

@@ -68,10 +68,10 @@ Deno.test("rules are set, listed with pages of their partitions, and removed", a
     { name: "2026-11", prefix: "e/2026-11-", keptUntil: "2026-12-31T00:00:00.000000Z" },
     { name: "9999-12", prefix: "e/9999-12-" },
   ];
-  const segments = [{ name: "a", prefix: "t/a/" }, {
-    nameBase64: "/w==",
-    prefixBase64: "dC//Lw==",
-  }];
+  const segments = [
+    { name: "a", prefix: "t/a/" },
+    { nameBase64: "/w==", prefixBase64: "dC//Lw==" },
+  ];
   const rule = { prefix: "t/", by: "segment", keep: null, more: false };
   const rules = async (query: string) => (await send("GET", path + query)).body.rules;
   deepEqual(await rules(""), [

@@ -55,19 +55,21 @@ Deno.test("a vacuum and a report are two jobs with progress", async () => {
   const running = await (await h.send("GET", `/v1/admin/jobs/${idOf(1)}`)).json();
   deepEqual([running.state, running.progress], ["running", { doneBytes: 1, totalBytes: 4 }]);
   const report = await (await h.post(path, { report: true, prefixBase64: "/w==" })).json();
-  deepEqual([report.id, report.kind, report.parameters], [idOf(2), "vacuumReport", {
-    prefixBase64: "/w==",
-  }]);
+  deepEqual(
+    [report.id, report.kind, report.parameters],
+    [idOf(2), "vacuumReport", {
+      prefixBase64: "/w==",
+    }],
+  );
   const reported = await (await h.send("GET", `/v1/admin/jobs/${idOf(2)}`)).json();
   deepEqual([reported.state, reported.result.bloat], ["done", 1.5]);
   work.resolve({ droppedCount: 3 });
   await new Promise((resolve) => setTimeout(resolve));
   const done = await (await h.send("GET", `/v1/admin/jobs/${idOf(1)}`)).json();
-  deepEqual([done.state, done.result, done.progress], [
-    "done",
-    { droppedCount: 3 },
-    { doneBytes: 1, totalBytes: 4 },
-  ]);
+  deepEqual(
+    [done.state, done.result, done.progress],
+    ["done", { droppedCount: 3 }, { doneBytes: 1, totalBytes: 4 }],
+  );
   equal((await (await h.post(path, {})).json()).id, idOf(3));
   equal(asked[1].prefix, undefined);
 });

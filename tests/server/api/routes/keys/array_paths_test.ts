@@ -109,9 +109,11 @@ Deno.test("a selected element keeps its position", () => {
 });
 
 Deno.test("conditions, order, groups and totals read positions", async () => {
-  const h = await filled([{ t: ["a", "b"], n: [1, 9] }, { t: ["b", "a"], n: [2, 3] }, {
-    t: ["a"],
-  }]);
+  const h = await filled([
+    { t: ["a", "b"], n: [1, 9] },
+    { t: ["b", "a"], n: [2, 3] },
+    { t: ["a"] },
+  ]);
   const ask = async (query: string) => await (await h.send("GET", `/v1/kv?${query}`)).json();
   const keys = async (query: string) =>
     (await ask(query)).entries.map(({ key }: { key: string }) => key).join();

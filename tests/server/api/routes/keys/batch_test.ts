@@ -11,17 +11,21 @@ import { harness, problem, put } from "../../../../support/server/harness.ts";
 Deno.test("each operation runs on its own, in order, and the answer has the expected bytes", async () => {
   const h = harness();
   const stamp = await put(h, "a", "1");
-  const response = await h.post("/v1/batch", {
-    operations: [
-      { op: "get", key: "a" },
-      { op: "get", key: "none" },
-      { op: "set", key: "a", value: "2", ifMatch: stamp },
-      { op: "set", key: "a", value: "3", ifMatch: stamp },
-      { op: "set", key: "a", value: "4", ifNoneMatch: "*" },
-      { op: "delete", key: "a" },
-      { op: "delete", key: "a", ifMatch: "*" },
-    ],
-  }, { "ankylo-session": stamp });
+  const response = await h.post(
+    "/v1/batch",
+    {
+      operations: [
+        { op: "get", key: "a" },
+        { op: "get", key: "none" },
+        { op: "set", key: "a", value: "2", ifMatch: stamp },
+        { op: "set", key: "a", value: "3", ifMatch: stamp },
+        { op: "set", key: "a", value: "4", ifNoneMatch: "*" },
+        { op: "delete", key: "a" },
+        { op: "delete", key: "a", ifMatch: "*" },
+      ],
+    },
+    { "ankylo-session": stamp },
+  );
   const { results } = await response.json();
   equal(
     JSON.stringify(results[0]),
@@ -163,11 +167,12 @@ Deno.test("the values that an answer shows are bounded", async () => {
 Deno.test("add, min and max in a batch answer the new number, and a window counts from the first", async () => {
   const h = harness();
   const add = { op: "add", key: "n", value: 2, window: "1s" };
-  const operations = [add, add, { op: "min", key: "n", value: 3 }, {
-    op: "max",
-    key: "n",
-    value: 9,
-  }];
+  const operations = [
+    add,
+    add,
+    { op: "min", key: "n", value: 3 },
+    { op: "max", key: "n", value: 9 },
+  ];
   const { results } = await (await h.post("/v1/batch", { operations })).json();
   equal(results.map((result: { value: number }) => result.value).join(), "2,4,3,9");
   const read = await h.post("/v1/batch", { operations: [{ op: "get", key: "n" }] });

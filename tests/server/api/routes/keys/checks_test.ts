@@ -171,9 +171,11 @@ for (const shardCount of [1, 3]) {
     withApp(new MemoryDisk(), async (app) => {
       const checks = [{ prefix: "r/", unchangedSince: await listVersion(app) }];
       const book = (at: number) =>
-        transact(app, { checks, mutations: [{ op: "set", key: `r/${at}`, value: 1 }] }, {
-          "idempotency-key": `booking ${at}`,
-        });
+        transact(
+          app,
+          { checks, mutations: [{ op: "set", key: `r/${at}`, value: 1 }] },
+          { "idempotency-key": `booking ${at}` },
+        );
       const bookAll = () => Promise.all(Array.from({ length: 12 }, (_, at) => book(at)));
       const answers = await bookAll();
       deepEqual(answers.map(({ status }) => status).sort(), [200, ...Array(11).fill(409)]);
@@ -184,9 +186,11 @@ for (const shardCount of [1, 3]) {
   Deno.test(`A range check needs no other key, and refuses a future version: ${shardCount} shards`, () =>
     withApp(new MemoryDisk(), async (app) => {
       const statusOf = async (prefix: string, unchangedSince: string) =>
-        (await transact(app, { checks: [{ prefix, unchangedSince }] }, {
-          "idempotency-key": prefix + unchangedSince,
-        })).status;
+        (await transact(
+          app,
+          { checks: [{ prefix, unchangedSince }] },
+          { "idempotency-key": prefix + unchangedSince },
+        )).status;
       const before = await listVersion(app);
       const prefixes = ["", "r/{a}", "r/{b}", "r/{c}"];
       for (const prefix of prefixes) equal(await statusOf(prefix, before), 200);

@@ -78,9 +78,9 @@ Deno.test("GET /v1/kv?delimiter=&tuples groups Deno KV keys by their next part",
   }
   deepEqual(names(await read(h, "tuples")), [[part, "db/"], [part]]);
   deepEqual(names(await read(h, "tuples&prefix=db/x/")), [[`db/x/${part}`], []]);
-  deepEqual(names(await read(h, `tuples&prefix=${encodeURIComponent(part)}`)), [[`${part}'`], [
-    part,
-    `${part}&`,
-  ]]);
+  deepEqual(names(await read(h, `tuples&prefix=${encodeURIComponent(part)}`)), [
+    [`${part}'`],
+    [part, `${part}&`],
+  ]);
   equal((await (await h.send("GET", "/v1/kv?tuples")).json()).code, "invalid_request");
 });

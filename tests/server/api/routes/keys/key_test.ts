@@ -16,13 +16,10 @@ Deno.test("GET answers the bytes, their type and their validators", async () => 
   equal(response.headers.get("content-type"), "text/plain; charset=utf-8");
   equal(response.headers.get("etag"), `"${stamp}"`);
   equal(response.headers.get("last-modified"), "Mon, 21 Sep 2026 14:13:21 GMT");
-  deepEqual([...response.headers.keys()], [
-    "ankylo-session",
-    "cache-control",
-    "content-type",
-    "etag",
-    "last-modified",
-  ]);
+  deepEqual(
+    [...response.headers.keys()],
+    ["ankylo-session", "cache-control", "content-type", "etag", "last-modified"],
+  );
 });
 
 Deno.test("an answer says more where the request asks for it", async () => {

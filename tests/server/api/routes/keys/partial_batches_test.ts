@@ -175,10 +175,10 @@ for (const protocol of [19, 20]) {
   // Guarantee: REQ-2
   Deno.test(`at version ${protocol}, an operation never gets the result of a refused one on its key`, () =>
     withCluster(protocol, async (open) => {
-      const batch = await RetriedBatch.create(open, [{ key: "a", length: 400 }, {
-        key: "a",
-        length: 1,
-      }]);
+      const batch = await RetriedBatch.create(open, [
+        { key: "a", length: 400 },
+        { key: "a", length: 1 },
+      ]);
       deepEqual(await batch.send({ limit: 500, runCount: 1 }), [200, 504]);
       deepEqual(await batch.send({ limit: 100 }), [413, 200]);
       deepEqual(await batch.counts(), [1, 1]);

@@ -164,14 +164,10 @@ for (const shardCount of [1, 3]) {
         {"op":"min","key":"d","field":"n","value":5}`;
       const failing = '{"op":"patch","key":"b","value":[{"op":"test","path":"/n","value":0.1}]}';
       const failed = await client.post("txn", `{"mutations":[${edits},${failing}]}`);
-      deepEqual([failed.json.key, ...failureOf(failed)], [
-        "b",
-        409,
-        "patch_failed",
-        "test_failed",
-        0,
-        "/n",
-      ]);
+      deepEqual(
+        [failed.json.key, ...failureOf(failed)],
+        ["b", 409, "patch_failed", "test_failed", 0, "/n"],
+      );
       deepEqual(await texts(), Array(4).fill('{"n":0.1}'));
       deepEqual((await client.post("txn", `{"mutations":[${edits}]}`)).json.results, [0.3, 5]);
       const edited = [

@@ -115,10 +115,10 @@ Deno.test("advice names the index that would help, and the query passes with it"
   match((await ask("where=x")).advice, /^Narrow/);
   await createIndexes(cluster, "c/", "m,n");
   const { cursor, entries } = await ask(query);
-  deepEqual([entries[1].key, (await ask(`cursor=${cursor}`)).entries[0].key], [
-    "c/10004",
-    "c/10007",
-  ]);
+  deepEqual(
+    [entries[1].key, (await ask(`cursor=${cursor}`)).entries[0].key],
+    ["c/10004", "c/10007"],
+  );
   match((await ask(`${query}&index=none`)).advice, /m,n would help: leave out index=/);
   match((await ask(`${query}&at=${versionstampText(version)}`)).advice, /not built at that/);
 });
@@ -244,10 +244,10 @@ Deno.test("a query through an index fails once its version is not kept", async (
 });
 
 for (
-  const [layout, open] of [["one node", () => loneNode(2)], [
-    "placed shards",
-    placedCluster,
-  ]] as const
+  const [layout, open] of [
+    ["one node", () => loneNode(2)],
+    ["placed shards", placedCluster],
+  ] as const
 ) {
   // Guarantee: QRY-1
   Deno.test(`a read through an index waits for the lock of a key that has no entry in its spans yet, on ${layout}`, async () => {

@@ -318,13 +318,10 @@ Deno.test("at= shows lists and counts as they were, on every page", async () => 
   equal(first.versionstamp, then);
   const second = await list(h, `limit=2&at=${then}&cursor=${first.cursor}`);
   const third = await list(h, `cursor=${second.cursor}`);
-  deepEqual([...keysOf(first), ...keysOf(second), ...keysOf(third)], [
-    "k0000",
-    "k0001",
-    "k0002",
-    "k0003",
-    "k0004",
-  ]);
+  deepEqual(
+    [...keysOf(first), ...keysOf(second), ...keysOf(third)],
+    ["k0000", "k0001", "k0002", "k0003", "k0004"],
+  );
 });
 
 Deno.test("at= with a time pages across nodes that measured a clock step differently", async () => {

@@ -115,9 +115,11 @@ Deno.test("a number with too many digits fails the totals, and is named", async 
 });
 
 Deno.test("several fields group by each combination of their values", async () => {
-  const h = await filled([{ a: [2, 1, 1], b: ["x", "y"], n: 1 }, { a: 1, b: "x", n: 2 }, {
-    b: {},
-  }]);
+  const h = await filled([
+    { a: [2, 1, 1], b: ["x", "y"], n: 1 },
+    { a: 1, b: "x", n: 2 },
+    { b: {} },
+  ]);
   deepEqual(JSON.parse(await ask(h, "group=a,b&sum=n")).groups, [
     { value: [1, "x"], count: 2, sum: { n: 3 } },
     { value: [1, "y"], count: 1, sum: { n: 1 } },

@@ -10,18 +10,22 @@ import { harness, problem, put } from "../../../../support/server/harness.ts";
 Deno.test("checks, reads and mutations run in one step, and the answer has the expected bytes", async () => {
   const h = harness();
   const stamp = await put(h, "a", "1");
-  const response = await h.post("/v1/txn", {
-    checks: [{ key: "a", versionstamp: stamp }, { key: "b", versionstamp: null }],
-    mutations: [
-      { op: "set", key: "b", value: { n: 1 } },
-      { op: "delete", key: "a" },
-      { op: "add", key: "n", value: 5 },
-      { op: "max", key: "n", value: 7 },
-      { op: "append", key: "t", value: "xy" },
-      { op: "set", key: "raw", valueBase64: "/w==", contentType: "image/png" },
-    ],
-    reads: ["a", "b"],
-  }, { "ankylo-session": stamp });
+  const response = await h.post(
+    "/v1/txn",
+    {
+      checks: [{ key: "a", versionstamp: stamp }, { key: "b", versionstamp: null }],
+      mutations: [
+        { op: "set", key: "b", value: { n: 1 } },
+        { op: "delete", key: "a" },
+        { op: "add", key: "n", value: 5 },
+        { op: "max", key: "n", value: 7 },
+        { op: "append", key: "t", value: "xy" },
+        { op: "set", key: "raw", valueBase64: "/w==", contentType: "image/png" },
+      ],
+      reads: ["a", "b"],
+    },
+    { "ankylo-session": stamp },
+  );
   const session = response.headers.get("ankylo-session");
   equal(
     await response.text(),

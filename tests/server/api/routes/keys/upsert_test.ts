@@ -107,11 +107,10 @@ Deno.test("An upsert creates or merges in PATCH and batches, and never replaces 
     }));
     await client.post("batch", { operations });
     const [a, b] = [await client.get("a"), await client.get("b")];
-    deepEqual([a.text, b.text, b.headers.get("content-type")], [
-      '{"n":1.50,"m":2}',
-      '{"m":2}',
-      json,
-    ]);
+    deepEqual(
+      [a.text, b.text, b.headers.get("content-type")],
+      ['{"n":1.50,"m":2}', '{"m":2}', json],
+    );
     await client.put("list", "[1]");
     await client.put("text", "{}", "text/plain");
     for (const key of ["list", "text"]) {

@@ -84,11 +84,10 @@ Deno.test("from= with a vacuumed version is answered with a reset that names the
   const listener = await watching(h, `?from=${first}`);
   const reset = await listener.next();
   deepEqual([reset?.event, reset?.id], ["reset", undefined]);
-  deepEqual([reset?.data?.reason, reset?.data?.oldest, reset?.data?.resume], [
-    "vacuumed",
-    oldest,
-    first,
-  ]);
+  deepEqual(
+    [reset?.data?.reason, reset?.data?.oldest, reset?.data?.resume],
+    ["vacuumed", oldest, first],
+  );
   match(String(reset?.data?.detail), /have been vacuumed/);
   equal(await listener.next(), undefined);
 });

@@ -58,16 +58,19 @@ Deno.test("findProblems() finds nothing in a sound cluster, nor in what is not k
 
 Deno.test("findProblems() names each problem with its nodes, worst first", () => {
   deepEqual(
-    codesOf({
-      nodes: [{ name: "node1", alive: true }, { name: "node2", alive: false }],
-      shards: [{ ...shard, state: "lagging" }, { ...shard, leader: undefined }],
-      archives: [{
-        ...archive,
-        phase: "waiting",
-        waiting: "away",
-        lastDrill: { time: "", passed: false },
-      }],
-    }, { damage: "a table", clockProblem: "2 s off" }),
+    codesOf(
+      {
+        nodes: [{ name: "node1", alive: true }, { name: "node2", alive: false }],
+        shards: [{ ...shard, state: "lagging" }, { ...shard, leader: undefined }],
+        archives: [{
+          ...archive,
+          phase: "waiting",
+          waiting: "away",
+          lastDrill: { time: "", passed: false },
+        }],
+      },
+      { damage: "a table", clockProblem: "2 s off" },
+    ),
     [
       "no_quorum node2",
       "data_damaged node1",

@@ -81,11 +81,11 @@ Deno.test("GET /v1/series counts each read and write, also those of a batch", as
   await put(h, "a", "1");
   await h.send("GET", "/v1/kv/a");
   await h.post("/v1/batch", {
-    operations: [{ op: "get", key: "a" }, { op: "get", key: "a" }, {
-      op: "set",
-      key: "b",
-      value: 1,
-    }],
+    operations: [
+      { op: "get", key: "a" },
+      { op: "get", key: "a" },
+      { op: "set", key: "b", value: 1 },
+    ],
   });
   h.clock.advance(2_000);
   const { stepMs, start, columns } = await (await h.send("GET", "/v1/series")).json();

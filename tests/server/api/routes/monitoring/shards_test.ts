@@ -16,12 +16,10 @@ Deno.test("GET /v1/shards shows hashes, leader, size, load and copies", async ()
     state: "leaderless",
     sizeBytes: undefined,
     writesPerSecond: undefined,
-    replicas: [{ node: "node1", zone: "b", isAlive: true, lagMs: 12.6 }, {
-      node: "node2",
-      zone: "",
-      isAlive: false,
-      lagMs: undefined,
-    }],
+    replicas: [
+      { node: "node1", zone: "b", isAlive: true, lagMs: 12.6 },
+      { node: "node2", zone: "", isAlive: false, lagMs: undefined },
+    ],
   });
   deepEqual(await read(""), {
     count: 2,
@@ -66,10 +64,13 @@ Deno.test("GET /v1/shards?bins= gathers neighbours, without a gap", async () => 
   h.cluster.shardTroubles.set(4, { state: "short" });
   const { count, bins } = await read("?bins=2");
   const start = h.cluster.shardMap.hashesOf(2).start;
-  deepEqual([count, bins], [5, [
-    { start: 0, end: start, count: 2, states: { ok: 2 } },
-    { start, end: 2 ** 32, count: 3, states: { short: 1, ok: 2 } },
-  ]]);
+  deepEqual(
+    [count, bins],
+    [5, [
+      { start: 0, end: start, count: 2, states: { ok: 2 } },
+      { start, end: 2 ** 32, count: 3, states: { short: 1, ok: 2 } },
+    ]],
+  );
   equal((await read("?bins=120")).bins.length, 5);
   await problem(await h.send("GET", "/v1/shards?bins=2&limit=1"), 400, "invalid_request");
 });

@@ -80,9 +80,8 @@ Deno.test("the jobs of a transaction lie in the shard of its first key, in order
     const first = await json(h, "POST /v1/txn", request);
     ids.push(...first.ids);
     const { shardMap: map } = h.server.context.cluster;
-    strayCount += ids.slice(-3).filter((id) =>
-      map.shardOf(`jobs/${id}`) !== map.shardOf(key)
-    ).length;
+    strayCount +=
+      ids.slice(-3).filter((id) => map.shardOf(`jobs/${id}`) !== map.shardOf(key)).length;
     // A retry reports the same IDs after a split.
     Object.assign(h.server.context.cluster, { shardMap: new ShardMap(7, { kind: "tag" }) });
     deepEqual(await json(h, "POST /v1/txn", request), first);
@@ -187,11 +186,10 @@ Deno.test("acknowledgements that share a transaction give a retry the same resul
   deepEqual(first, [{ ...first[1], deleted: true }, first[0]]);
   deepEqual(await acknowledge([0, 1], "a"), first);
   for (
-    const [places, key, expected] of [[[0, 1], "b", "false,false"], [
-      [1, 2, 3],
-      "c",
-      "false,true,true",
-    ]] as const
+    const [places, key, expected] of [
+      [[0, 1], "b", "false,false"],
+      [[1, 2, 3], "c", "false,true,true"],
+    ] as const
   ) {
     for (const _ of [1, 2]) {
       equal((await acknowledge([...places], key)).map(({ deleted }) => deleted).join(), expected);

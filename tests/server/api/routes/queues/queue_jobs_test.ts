@@ -131,11 +131,10 @@ Deno.test("a transaction that loses the race for an ID applies once, also when i
   deepEqual([first.added, first.results], [[false, true, false, true], [1]]);
   for (const { id } of await takeAll(h)) await end(h, id);
   const again = await commit(h, mutations, "once");
-  deepEqual([again.added, again.jobIds, again.versionstamp], [
-    first.added,
-    first.jobIds,
-    first.versionstamp,
-  ]);
+  deepEqual(
+    [again.added, again.jobIds, again.versionstamp],
+    [first.added, first.jobIds, first.versionstamp],
+  );
   deepEqual([await keyCount(h), await json(h, "GET /v1/kv/n")], [0, 1]);
 });
 
@@ -261,20 +260,18 @@ Deno.test("neither a purge nor a delete of the dead-letter prefix touches a runn
   h.clock.advance(1_001);
   const purge = (query: string) => json(h, `POST /v1/queues/jobs/purge?${query}`);
   const first = await purge("limit=2");
-  deepEqual([first.purged, first.more, (await purge(`before=${first.before}`)).purged], [
-    2,
-    true,
-    1,
-  ]);
+  deepEqual(
+    [first.purged, first.more, (await purge(`before=${first.before}`)).purged],
+    [2, true, 1],
+  );
   equal((await json(h, "GET /v1/kv?prefix=jobs/dead/&count_only")).count, 0);
   const { before } = await purge("state=waiting&limit=1");
   await add(h, "new");
   equal((await purge(`state=waiting&before=${before}`)).purged, 2);
-  deepEqual([await depth(h), await end(h, running?.id), await keyCount(h)], [
-    [1, 0, 1, 0],
-    true,
-    1,
-  ]);
+  deepEqual(
+    [await depth(h), await end(h, running?.id), await keyCount(h)],
+    [[1, 0, 1, 0], true, 1],
+  );
 });
 
 Deno.test("an interrupted release costs no attempt, also the last", async () => {

@@ -88,11 +88,10 @@ Deno.test("the replacements of a batch apply in order, and once", async () => {
   };
   for (const expected of ["new", undefined]) {
     const { results } = await json(h, "POST /v1/batch", { body, key });
-    deepEqual([results[0].outcome, results[1].outcome, results[2].status], [
-      "added",
-      "replaced",
-      400,
-    ]);
+    deepEqual(
+      [results[0].outcome, results[1].outcome, results[2].status],
+      ["added", "replaced", 400],
+    );
     const taken = await take(h);
     equal(taken?.value, expected);
     if (taken) await end(h, taken.id);
