@@ -15,7 +15,7 @@ import { message } from "../server/api/kv_connect/kv_client.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { get, type PlainRequest, post, smallRequests } from "../support/server/small_requests.ts";
 import { withServers } from "../support/server_process.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { until } from "./cluster_life.ts";
 
 const protocols = ["HTTP/1.1", "HTTP/2", "etcd"] as const;
@@ -157,7 +157,7 @@ class Client implements Disposable {
 
 Deno.test({
   name: "small requests succeed beside slow, stalled and waiting ones",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   sanitizeOps: false,
   sanitizeResources: false,
 }, async (test) => {

@@ -15,6 +15,8 @@ import { themes } from "./themes.ts";
 
 /** These differ most from a default node, and get every sequence. */
 const thorough: readonly SetupName[] = ["previous release", "four shards"];
+/** The gate leaves these to the sweep. */
+const sweepOnly: readonly SetupName[] = ["follower", "router", "recommended HTTP/1.1"];
 const seedCount = themes.length + 5;
 const firstSeed = Math.abs(testSeed - defaultSeed) % 2 ** 32 * seedCount;
 
@@ -42,7 +44,7 @@ Deno.test("a request has the same result in every setup", { ignore: !isLongRun }
       }
     };
     // A fault that shows in every setup is shrunk only once.
-    const ignore = !isAvailable(name);
+    const ignore = !isAvailable(name) || (!isSweep && sweepOnly.includes(name));
     if (!await test.step({ name, ignore, fn: compare }) && !ignore) break;
   }
 });

@@ -15,7 +15,7 @@ for (const mistake of mistakes) {
 
 /** Seeds that show the rarer mistakes. They are tried first, so a stale one only costs time. */
 const knownSeeds: Partial<Record<Mistake, number>> = {
-  "a copy skips what is gone": 137,
+  "a copy skips what is gone": 899,
   "a restore brings keys alone": 74,
   "a setback goes unnoticed": 95,
   "knowledge of a former self is refused": 80,

@@ -185,8 +185,8 @@ Deno.test("every stored setting has a test of its effect", () => {
 
 for (const [index, [where, setup]] of Object.entries(setups).entries()) {
   for (const [at, [name, { flags, show }]] of Object.entries(effects).entries()) {
-    // In the gate, the setups divide the settings.
-    const ignore = !isSweep && !(isLongRun && at % Object.keys(setups).length === index);
+    // In the gate, the first two setups divide the settings.
+    const ignore = !isSweep && !(isLongRun && at % 2 === index);
     Deno.test(`a stored ${name} takes effect ${where}`, { ignore }, async () => {
       await using node = await RunningNode.start((folder) => (
         { ...typeof flags === "function" ? flags(folder) : flags, ...setup }
