@@ -19,9 +19,9 @@ export const frontBugs: readonly PlantedBug[] = [
   {
     name: "a draining thread closes its listener during a download",
     file: "server/transport/http_listener/shared_listener.ts",
-    find: " && !this.#options.hasDownloads()",
+    find: "if (this.#options.hasDownloads()) drain.startMs = nowMs;",
     replace: "",
-    tests: ["tests/server/threads/handover_test.ts"],
+    tests: ["tests/server/transport/http_listener/shared_listener_test.ts"],
   },
   {
     name: "a worker ends although it still serves a stream",

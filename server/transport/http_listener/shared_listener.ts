@@ -10,7 +10,8 @@
  *  3. Watches continue until they end.
  *
  * Step 2 also waits for downloads. After a `GOAWAY`, the runtime closes the socket as soon as the kernel has the last
- * byte. The client's next flow control frame then resets the connection, which discards the bytes that are unsent.
+ * byte. The client's next flow control frame then resets the connection, which discards the bytes that are unsent. The
+ * runtime does not tell when they have left, so the minimum time of a drain begins again after a download.
  *
  * @module
  */
@@ -43,7 +44,8 @@ export interface SharedListenerOptions extends ApiListenerOptions {
 }
 
 interface Drain {
-  readonly startMs: number;
+  /** The start of the drain, or the last check that found a download. */
+  startMs: number;
   checkedAtMs: number;
   /** The time without activity that the checks have observed. */
   quietMs: number;
@@ -118,9 +120,10 @@ export class SharedListener {
     // After a pause of this thread, requests may be waiting unread.
     drain.quietMs += Math.min(nowMs - drain.checkedAtMs, quietMs / quietCheckCountMin);
     drain.checkedAtMs = nowMs;
+    if (this.#options.hasDownloads()) drain.startMs = nowMs;
     const isQuiet = this.#pendingCount === 0 && drain.quietMs > quietMs;
     const isDue = nowMs - drain.startMs >= drainMsMin && (mustClose || drain.hasHttp2);
-    if (isQuiet && isDue && !this.#options.hasDownloads()) this.close();
+    if (isQuiet && isDue) this.close();
   }
 
   /** Closes the listener at once. */

@@ -278,7 +278,7 @@ test("a worker that is to stop waits for slow HTTP/2 downloads", async (node) =>
   const texts = await Promise.all(responses.map((response) => response.text()));
   for (const text of texts) equal(text.split(value).length - 1, valueCount);
   await node.untilCount("front_stopped", 2);
-});
+}, { preloads: ["threads/long_drain.ts"] });
 
 test("HTTP/2 connections move to the workers and back", async (node) => {
   const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
