@@ -4,6 +4,7 @@
  * @module
  */
 import { htm, render, useEffect, useLayoutEffect, useState } from "./core/view.js";
+import { followInput, say, submitting } from "./core/actions.js";
 import { token } from "./core/ask.js";
 import { discardDraft, hasUnsavedInput } from "./core/draft.js";
 import { useAnswer } from "./core/live.js";
@@ -11,6 +12,8 @@ import { go, placeNames, readPlace } from "./core/place.js";
 import { may, maySome, rightsInWords } from "./core/rights.js";
 import { followShortcuts } from "./core/shortcuts.js";
 import { ago, clock, settings, titleOf } from "./core/words.js";
+import { Toast } from "./parts/action.js";
+import { Boundary } from "./parts/boundary.js";
 import { Help } from "./parts/help.js";
 import { Icon } from "./parts/icons.js";
 import { Palette } from "./parts/palette.js";
@@ -24,7 +27,6 @@ import { Query } from "./places/query.js";
 import { Replication } from "./places/replication.js";
 import { Storage } from "./places/storage.js";
 import { Workers } from "./places/workers.js";
-import { submitting } from "./core/actions.js";
 
 const places = {
   overview: Overview,
@@ -163,22 +165,6 @@ function TokenForm({ complaint, refresh }) {
   </form>`;
 }
 
-/** Says for eight seconds that something was done, with the way back. */
-function Toast({ toast, close }) {
-  useEffect(() => {
-    const timer = setTimeout(close, 8000);
-    return () => clearTimeout(timer);
-  }, [toast]);
-  const undo = () => {
-    toast.undo();
-    close();
-  };
-  return htm`<div class="toast" role="status">
-    ${toast.text}
-    ${toast.undo && htm`<button data-key="u" onClick=${undo}>Undo <kbd>U</kbd></button>`}
-  </div>`;
-}
-
 function usePlace() {
   const [place, setPlace] = useState(readPlace());
   useLayoutEffect(() => {
@@ -197,7 +183,6 @@ function usePlace() {
 function App() {
   const place = usePlace();
   const [dialog, setDialog] = useState(null);
-  const [toast, setToast] = useState(null);
   const asked = useAnswer("/v1/token", 5000);
   const complaint = complaintOf(asked), isLocked = complaint !== undefined;
   const who = isLocked ? undefined : asked.value;
@@ -235,8 +220,10 @@ function App() {
       }
       ${
         overview && isAllowed
-          ? htm`<${places[place.name]}
-        place=${place} who=${who} isAdmin=${isAdmin} overview=${overview} say=${setToast} />`
+          ? htm`<${Boundary} key=${place.name}>
+        <${places[place.name]} place=${place} who=${who} isAdmin=${isAdmin}
+          overview=${problem ? { ...overview, isOutdated: true } : overview} say=${say} />
+      <//>`
           : !isLocked && htm`<h1 class="hidden">${titleOf(place.name)}</h1>`
       }
       ${
@@ -251,7 +238,7 @@ function App() {
         changeTheme=${changeTheme} />`
     }
     ${dialog === "help" && htm`<${Help} close=${close} />`}
-    ${toast && htm`<${Toast} toast=${toast} close=${() => setToast(null)} />`}
+    <${Toast} />
   </div>`;
 }
 
@@ -263,5 +250,6 @@ matchMedia("(prefers-color-scheme: dark)").addEventListener(
   () => dispatchEvent(new Event("theme")),
 );
 addEventListener("beforeunload", (event) => void (hasUnsavedInput() && event.preventDefault()));
+followInput();
 if (!location.hash) go("overview");
 render(htm`<${App} />`, document.body);

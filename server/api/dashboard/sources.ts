@@ -19,11 +19,14 @@ export { default as "core/past.js" } from "./core/past.js" with { type: "text" }
 export { default as "core/place.js" } from "./core/place.js" with { type: "text" };
 export { default as "core/result_columns.js" } from "./core/result_columns.js" with { type: "text" };
 export { default as "core/rights.js" } from "./core/rights.js" with { type: "text" };
+export { default as "core/send.js" } from "./core/send.js" with { type: "text" };
 export { default as "core/shortcuts.js" } from "./core/shortcuts.js" with { type: "text" };
 export { default as "core/verdict.js" } from "./core/verdict.js" with { type: "text" };
 export { default as "core/warnings.js" } from "./core/warnings.js" with { type: "text" };
 export { default as "core/words.js" } from "./core/words.js" with { type: "text" };
 export { default as "core/writes.js" } from "./core/writes.js" with { type: "text" };
+export { default as "parts/action.js" } from "./parts/action.js" with { type: "text" };
+export { default as "parts/boundary.js" } from "./parts/boundary.js" with { type: "text" };
 export { default as "parts/chart.js" } from "./parts/chart.js" with { type: "text" };
 export { default as "parts/command.js" } from "./parts/command.js" with { type: "text" };
 export { default as "parts/conflicts.js" } from "./parts/conflicts.js" with { type: "text" };

@@ -52,12 +52,17 @@ export const token = {
  * result is the `{ text, etag }` of a stored value.
  *
  * @param {string} path
- * @param {{ method?: string, body?: string, onlyIf?: string, isRaw?: boolean, timeoutMs?: number }} [options]
+ * @param {{ method?: string, body?: string, onlyIf?: string, isRaw?: boolean, timeoutMs?: number,
+ *   idempotencyKey?: string }} [options]
  */
-export async function ask(path, { method = "GET", body, onlyIf, isRaw, timeoutMs = 4_000 } = {}) {
+export async function ask(
+  path,
+  { method = "GET", body, onlyIf, isRaw, timeoutMs = 4_000, idempotencyKey } = {},
+) {
   const headers = { accept: "application/json", "ankylo-timeout": `${timeoutMs / 1_000}s` };
   if (token.read()) headers.authorization = `Bearer ${token.read()}`;
   if (body !== undefined) headers["content-type"] = "application/json";
+  if (idempotencyKey !== undefined) headers["idempotency-key"] = idempotencyKey;
   if (onlyIf === null) headers["if-none-match"] = "*";
   else if (onlyIf !== undefined) headers["if-match"] = `"${onlyIf}"`;
   const signal = AbortSignal.timeout(timeoutMs + graceMs), sentMs = Date.now();

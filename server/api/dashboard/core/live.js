@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { whenRowsMayMove } from "./actions.js";
 import { ask } from "./ask.js";
 import { useEffect, useRef, useState } from "./view.js";
 
@@ -25,7 +26,7 @@ export function useAnswer(path, everyMs = 0) {
   const refresh = useRef(() => {});
   useEffect(() => {
     if (path === null) return;
-    let timer, isOver = false, isAsking = false, isOutdated = false, failures = 0;
+    let timer, isOver = false, isAsking = false, isOutdated = false, hasValue = false, failures = 0;
     const plan = (pauseMs) => {
       isAsking = false;
       if (isOver) return;
@@ -38,8 +39,11 @@ export function useAnswer(path, everyMs = 0) {
       isOutdated = isAsking;
       if (isAsking || document.hidden) return;
       isAsking = true;
-      ask(path).then((value) => {
+      ask(path).then(async (value) => {
         failures = 0;
+        // A page that has just been opened has no rows that could move.
+        if (hasValue) await whenRowsMayMove();
+        hasValue = true;
         if (!isOver) setState({ path, value, time: Date.now() });
         plan(everyMs);
       }, (problem) => {

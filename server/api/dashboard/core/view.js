@@ -10,4 +10,13 @@ import * as library from "npm:htm@3.1.1/preact/standalone";
 
 /** The package declares no types for its hooks. */
 const untyped = /** @type {Record<string, any>} */ (library);
-export const { html: htm, render, useEffect, useLayoutEffect, useMemo, useRef, useState } = untyped;
+export const {
+  html: htm,
+  render,
+  useEffect,
+  useErrorBoundary,
+  useLayoutEffect,
+  useMemo,
+  useRef,
+  useState,
+} = untyped;

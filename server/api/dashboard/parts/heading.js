@@ -4,6 +4,7 @@
  * @module
  */
 import { htm } from "../core/view.js";
+import { Boundary } from "./boundary.js";
 
 /** The headline of a place, and a sentence about it. */
 export const Headline = ({ title, children }) => htm`<header class="headline">
@@ -14,5 +15,5 @@ export const Headline = ({ title, children }) => htm`<header class="headline">
 /** A section with its title; `end` stands at the right of it. */
 export const Section = ({ title, end, children }) => htm`<section>
     <div class="heading"><h2>${title}</h2>${end && htm`<span class="end">${end}</span>`}</div>
-    ${children}
+    <${Boundary}>${children}<//>
   </section>`;

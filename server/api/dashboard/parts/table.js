@@ -1,6 +1,7 @@
 /**
  * A table from its columns: `{ title, kind, show }`, where `show(row)` is the cell and `kind` holds
- * words of the style sheet, such as `number`, `soft` or `wide` (not on a phone).
+ * words of the style sheet, such as `number`, `soft` or `wide`. On a phone, a table with a `wide`
+ * column shows its rows as cards, unless it can be sorted.
  *
  * A sortable column has a function `sort`, and `sorted` is its current direction. `total` is its cell in the footer.
  *
@@ -21,16 +22,20 @@ export function Table({ columns, rows, nameOf = (row) => row.id, titles = true }
       ${sort ? htm`<button onClick=${sort}>${title}${arrows[sorted]}</button>` : title}
     </th>`);
   const cells = (row) =>
-    columns.map(({ kind = "", show }) => htm`<td class=${kind}>${show(row)}</td>`);
+    columns.map(({ title, kind = "", show }) =>
+      htm`<td class=${kind} data-title=${title}>${show(row)}</td>`
+    );
+  const hasCards = columns.some(({ kind }) => /\bwide\b/.test(kind)) &&
+    !columns.some(({ sort }) => sort);
   return htm`<div class="scroll" tabindex="0">
-    <table>
+    <table class=${hasCards ? "cards" : ""}>
       <thead class=${titles ? "" : "hidden"}><tr>${head}</tr></thead>
       <tbody>${rows.map((row) => htm`<tr key=${nameOf(row)}>${cells(row)}</tr>`)}</tbody>
       ${
         columns.some(({ total }) => total) && htm`
         <tfoot><tr>${
-          columns.map(({ kind = "", total }) => htm`<td
-          class=${kind}>${total}</td>`)
+          columns.map(({ title, kind = "", total }) => htm`<td
+          class=${kind} data-title=${title}>${total}</td>`)
         }</tr></tfoot>`
       }
     </table>

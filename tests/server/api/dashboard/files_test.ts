@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import * as view from "../../../../server/api/dashboard/core/view.js";
 import { dashboardFiles } from "../../../../server/api/dashboard/files.ts";
 
-const sizeBytesMax = 277_500;
+const sizeBytesMax = 340_000;
 
 Deno.test("dashboardFiles has every file that another one names", () => {
   for (const [path, { text, type }] of dashboardFiles) {
