@@ -11,6 +11,11 @@ import { listenWhileLoading } from "./support/signals.ts";
 if (Deno.args[0] === "serve") listenWhileLoading();
 // Before any thread or request, and for the life of the process.
 exemptLoopback();
+// Deno defines this if `OTEL_DENO` is set.
+if (Symbol.for("opentelemetry.js.api.1") in globalThis) {
+  const { tracing } = await import("../telemetry/tracing.ts");
+  tracing?.hideUrls();
+}
 const io = processIo();
 if (Deno.args[0] === "serve") {
   // A node's last message follows its log, whose reader must not keep it from exiting.

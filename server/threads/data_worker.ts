@@ -18,6 +18,7 @@ import { ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
 import { type ThreadOpening, threadSettings, type ThreadStart } from "./data_threads.ts";
 import { serveMachine } from "../requests/context/machine.ts";
+import { tracing } from "../telemetry/tracing.ts";
 import { plainError, Port, type PortEnd } from "../transport/thread_channels/port.ts";
 
 const scope = globalThis as unknown as Pick<Worker, "onmessage" | "postMessage">;
@@ -25,6 +26,7 @@ const closing = new AbortController();
 const reserveCount = 16;
 let assembly: Assembly | undefined;
 
+tracing?.hideUrls();
 onBrokenInvariant(onFatal);
 // The runtime would print the error first, and wait for the reader of stderr.
 for (const kind of ["error", "unhandledrejection"] as const) {

@@ -14,6 +14,7 @@ import { type DrainLimits, SharedListener } from "../transport/http_listener/sha
 import { keepEventSources } from "../requests/exchange/event_source.ts";
 import { protocolVersionMax } from "../node/mod.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
+import { tracing } from "../telemetry/tracing.ts";
 import { Front } from "./front.ts";
 import type { FrontSetup } from "./front_host.ts";
 import { type ThreadSample, threadSampler } from "./worker_demand.ts";
@@ -40,6 +41,8 @@ export interface FrontReport {
 }
 
 const figuresMs = 100;
+
+tracing?.hideUrls();
 
 function run({ protocol, setup, ends, address, tls, limits }: FrontStart): void {
   // A worker may start long after the main thread, and after an upgrade has been installed.

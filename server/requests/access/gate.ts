@@ -78,6 +78,7 @@ export function submit(
       if (failure !== undefined) throw failure;
       return database.run(marked, { ...options, roles });
     });
+  exchange.trace?.step("commit", running);
   const isChecked = "checks" in command
     ? command.checks.length > 0 || command.mutations.some(hasCondition)
     : "condition" in command && command.condition !== undefined;

@@ -5,6 +5,7 @@
  */
 import type { WorkerContext } from "../context/context.ts";
 import type { RequestUsage } from "../../telemetry/request_usage.ts";
+import type { RequestTrace } from "../../telemetry/tracing.ts";
 import type { Touched } from "./audit_notes.ts";
 import type { Caller } from "./caller.ts";
 import type { QuotaLimits } from "./quotas.ts";
@@ -15,6 +16,7 @@ export interface RequestView {
   readonly caller: Caller;
   readonly quotas: QuotaLimits;
   readonly usage: RequestUsage;
+  readonly trace?: RequestTrace;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
   /** `isCut` marks a response that was filtered by the caller's permissions. */

@@ -52,6 +52,7 @@ import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
 import type { Timeouts } from "./timeouts.ts";
 import type { RequestCounts } from "../../telemetry/request_counts.ts";
 import { RequestUsage } from "../../telemetry/request_usage.ts";
+import type { RequestTrace } from "../../telemetry/tracing.ts";
 import type { CursorToken } from "../../formats/cursor_token.ts";
 import type { Exact, Json } from "../../formats/schema_types.ts";
 import { electionWaitMs } from "../../node/defaults.ts";
@@ -171,6 +172,8 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   lateStatus: Promise<number> | undefined;
   /** From the node that the request was passed on to. */
   subject: Subject | undefined;
+  /** Set if the process exports traces. */
+  trace: RequestTrace | undefined;
 
   readonly #host: ExchangeHost;
   #requestId: string | undefined;

@@ -16,6 +16,7 @@ import {
 import { zeroMs } from "../admission/zero_ms.ts";
 import { expansions } from "../../config/memory_plan.ts";
 import type { RequestUsage } from "../../telemetry/request_usage.ts";
+import type { RequestTrace } from "../../telemetry/tracing.ts";
 import { RequestError } from "../../formats/errors.ts";
 import { batchOperationCountMax, pageSizeBytesMax } from "../../formats/limits.ts";
 import { unframedBodyOf } from "../../formats/unframed_body.ts";
@@ -62,6 +63,7 @@ export interface ResourceUser extends Pick<BodyOwner, "request" | "startedAtMs" 
   readonly connection: Delivery & { readonly isHttp2?: boolean } | undefined;
   readonly hasDefaultTimeout: boolean;
   readonly usage: RequestUsage;
+  readonly trace?: RequestTrace;
   readonly hasOnlyRead?: boolean;
   deadlineMs: number;
 }
@@ -327,7 +329,9 @@ export class RequestResources implements Applicant, BodyOwner {
     // Not only after a wait: the queue is empty whenever its requests have been shed together.
     const read = (): BodyResult =>
       bodies.read(this, { ...limits, isCrowded: this.#pools.inWorkCount > crowdedCount });
-    return admission.admitUpload(this, workload, sizeBytes)?.then(read) ?? read();
+    const waiting = admission.admitUpload(this, workload, sizeBytes);
+    this.#user.trace?.step("admission", waiting);
+    return waiting?.then(read) ?? read();
   }
 
   /** Receives or refuses a body without a wait. Left unread, it would use up the flow-control window of its connection. */
@@ -359,9 +363,9 @@ export class RequestResources implements Applicant, BodyOwner {
    */
   admit(bodySizeBytes: number, nowMs: number): Promise<void> | undefined {
     if (this.workload === undefined) return undefined;
-    return this.#pools.admission.admit(this, this.workload, bodySizeBytes, nowMs)?.then(() =>
-      this.checkToken()
-    );
+    const waiting = this.#pools.admission.admit(this, this.workload, bodySizeBytes, nowMs);
+    this.#user.trace?.step("admission", waiting);
+    return waiting?.then(() => this.checkToken());
   }
 
   /** Returns the admission slot early. */

@@ -148,6 +148,7 @@ export class PassedRequests {
     headers.set("ankylo-timeout", `${leftMs}ms`);
     headers.set("x-request-id", exchange.requestId);
     headers.set(forwardedHeader, nodeName);
+    exchange.trace?.propagate(headers);
     if (hasDiagnosticHeaders) headers.set("ankylo-explain", "1");
     if (name !== undefined) headers.set("idempotency-key", name);
     if (options.isInDoubt === true) headers.set(inDoubtHeader, "1");

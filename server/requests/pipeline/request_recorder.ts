@@ -41,6 +41,7 @@ export class RequestRecorder {
 
   record(route: RouteDescription, exchange: Exchange, status: number, nowMs: number): void {
     const { config } = this.#sinks.context;
+    if (exchange.trace !== undefined) endTrace(exchange, status);
     // The write that has asked for the retry scope counts when it is sent again.
     if (status === 428) return;
     this.usage.ended(route, exchange, status, nowMs);
@@ -141,6 +142,12 @@ export class RequestRecorder {
     }
     if (config.isAccessLogged) logger.log("debug", "request", { ...fields, path: exchange.path });
   }
+}
+
+function endTrace(exchange: Exchange, status: number): void {
+  const end = (status: number): void => exchange.trace?.end(status, problemCodeOf(exchange));
+  if (exchange.lateStatus === undefined) end(status);
+  else exchange.lateStatus.then(end);
 }
 
 function problemCodeOf({ answered }: Exchange): ProblemBody["code"] | undefined {

@@ -44,6 +44,7 @@ import { type LoggedRequests, RequestLog } from "../../telemetry/request_log.ts"
 import type { Rows } from "../../telemetry/request_statistics.ts";
 import type { RouteFigures } from "../../telemetry/route_meter.ts";
 import type { ThreadLoad } from "../../telemetry/thread_meter.ts";
+import { tracing } from "../../telemetry/tracing.ts";
 import { readQuery, unreadable } from "../../formats/fields.ts";
 import { negotiate } from "../../formats/forms.ts";
 import { timeoutMsPerShard } from "../../formats/limits.ts";
@@ -216,6 +217,7 @@ export abstract class RequestPipeline<Context extends WorkerContext>
   ): Exchange<never, Context> {
     const exchange = new Exchange<never, Context>(this, request, connection);
     exchange.auditRank = request instanceof PassedRequest ? request.auditRank : this.audit.rank;
+    exchange.trace = tracing?.startRequest(route, request, this.context.config.nodeName);
     exchange.isRead = route.traits.retry === "always";
     this.audit.began(route, exchange);
     this.#inWorkCount++;

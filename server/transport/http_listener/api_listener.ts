@@ -19,6 +19,7 @@
  * @module
  */
 import { type DescriptorReserve, type Logger, mayConnect } from "../../../storage/env/mod.ts";
+import { tracing } from "../../telemetry/tracing.ts";
 import { setNoDelay } from "./no_delay.ts";
 import { ResponseBatcher } from "./response_batcher.ts";
 
@@ -136,7 +137,8 @@ export class ApiListener {
 
   #serve(port: number): Deno.HttpServer<Deno.NetAddr> {
     const connections = new AbortController();
-    const { handle, logger } = this.#options;
+    const { logger } = this.#options;
+    const handle = tracing?.withoutRuntimeSpan(this.#options.handle) ?? this.#options.handle;
     const server = Deno.serve({
       hostname: this.#hostname,
       port,

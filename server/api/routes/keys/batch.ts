@@ -201,7 +201,7 @@ async function runPart(
 ): Promise<readonly BatchOperationResult[]> {
   const { deadlineMs, caller, context: { database } } = exchange;
   const { operations, request, positions } = part;
-  const results = await database.batch(operations, {
+  const running = database.batch(operations, {
     deadlineMs,
     writer: caller.id,
     roles: queues?.roles,
@@ -211,6 +211,8 @@ async function runPart(
     freshness,
     refusalOf: queues === undefined ? exchange.quotas.refusalOf : queues.refusalFor(operations),
   });
+  exchange.trace?.step("commit", running);
+  const results = await running;
   return queues === undefined ? results : await queues.settle(part, results);
 }
 

@@ -92,12 +92,15 @@ export function inspectionStoreOf(
 }
 
 /** Returns a view that has every permission, and leaves nothing in the request's audit record. */
-function unrestricted({ context, caller, quotas, usage, deadlineMs }: Exchange): RequestView {
+function unrestricted(
+  { context, caller, quotas, usage, trace, deadlineMs }: Exchange,
+): RequestView {
   return {
     context,
     caller: { ...caller, rights: Rights.all },
     quotas,
     usage,
+    trace,
     deadlineMs,
     response: { isCut: false },
     touched: undefined,
