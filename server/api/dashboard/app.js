@@ -7,6 +7,7 @@ import { htm, render, useEffect, useLayoutEffect, useState } from "./core/view.j
 import { followInput, say, submitting } from "./core/actions.js";
 import { token } from "./core/ask.js";
 import { discardDraft, hasUnsavedInput } from "./core/draft.js";
+import { useFailedReads } from "./core/failed_reads.js";
 import { useAnswer } from "./core/live.js";
 import { go, placeNames, readPlace } from "./core/place.js";
 import { may, maySome, rightsInWords } from "./core/rights.js";
@@ -96,7 +97,7 @@ function logOut() {
 }
 
 /** The way to anything, the age of the answer, and the token. */
-function Top({ who, overview, time, problem, open }) {
+function Top({ who, hasToken, overview, time, problem, open }) {
   const freshness = problem && time ? `as of ${clock(time)}` : "live";
   return htm`<div class="top">
     <button class="search" onClick=${open} aria-label="Find a key or node … Ctrl K">
@@ -115,9 +116,9 @@ function Top({ who, overview, time, problem, open }) {
     }
     ${
       who && who.source !== "open" && htm`
-      <span class="who wide soft small" title=${rightsInWords(who)}>${who.name}</span>
-      <button class="bare" onClick=${logOut}>Log out</button>`
+      <span class="who wide soft small" title=${rightsInWords(who)}>${who.name}</span>`
     }
+    ${hasToken && htm`<button class="bare" onClick=${logOut}>Log out</button>`}
     <button class="bare" onClick=${changeTheme} aria-label="Toggle theme">
       <${Icon} name="theme" />
     </button>
@@ -142,6 +143,14 @@ function Silence({ overview, time }) {
   </div>`;
 }
 
+function FailedReads({ isHidden }) {
+  const messages = useFailedReads();
+  return !isHidden && messages.length > 0 && htm`<p class="notice" role="alert">
+    <b>Part of this page is missing or out of date. Retrying …</b>
+    ${messages.map((message) => htm`<span>${message}</span>`)}
+  </p>`;
+}
+
 /** Returns the reason to ask for a token, if there is one. */
 function complaintOf({ problem }) {
   if (problem?.status === 401) return "This token is unknown, expired or revoked.";
@@ -150,16 +159,20 @@ function complaintOf({ problem }) {
 }
 
 function TokenForm({ complaint, refresh }) {
+  const [isMalformed, setMalformed] = useState(false);
   const send = submitting((event) => {
-    token.write(event.target.elements.token.value.trim());
+    setMalformed(!token.write(event.target.elements.token.value));
     refresh();
   });
+  const error = isMalformed
+    ? "A token has 1 to 512 ASCII characters, and no spaces. Paste only the token."
+    : token.read() !== null && complaint;
   return htm`<form class="token" onSubmit=${send}>
     <h1>Access token required</h1>
     <p class="soft">
       The token is stored only in this tab, until you close it or log out.
     </p>
-    ${token.read() !== null && htm`<p class="critical" role="alert">${complaint}</p>`}
+    ${error && htm`<p class="critical" role="alert">${error}</p>`}
     <input type="password" name="token" aria-label="Access token" autocomplete="off" autofocus />
     <button class="main">Log in</button>
   </form>`;
@@ -208,7 +221,8 @@ function App() {
   return htm`<div class="frame">
     <${Rail} current=${place.name} names=${names} overview=${overview} />
     <main class=${problem ? "stale" : ""}>
-      <${Top} who=${who} overview=${overview} time=${time} problem=${problem} open=${openPalette} />
+      <${Top} who=${who} hasToken=${!isLocked && token.read() !== null} overview=${overview}
+        time=${time} problem=${problem} open=${openPalette} />
       <${Warnings} />
       ${isLocked && htm`<${TokenForm} complaint=${complaint} refresh=${asked.refresh} />`}
       ${
@@ -218,6 +232,7 @@ function App() {
           ? trouble && problem && htm`<${Silence} overview=${overview} time=${time} />`
           : trouble && htm`<p class="nothing">The node is unreachable. Retrying …</p>`
       }
+      <${FailedReads} isHidden=${trouble !== undefined} />
       ${
         overview && isAllowed
           ? htm`<${Boundary} key=${place.name}>
@@ -234,8 +249,10 @@ function App() {
     </main>
     ${
       dialog === "palette" && htm`
-      <${Palette} who=${who} names=${names} nodes=${overview?.nodes ?? []} close=${close}
-        changeTheme=${changeTheme} />`
+      <${Boundary}>
+        <${Palette} who=${who} names=${names} nodes=${overview?.nodes ?? []} close=${close}
+          changeTheme=${changeTheme} />
+      <//>`
     }
     ${dialog === "help" && htm`<${Help} close=${close} />`}
     <${Toast} />

@@ -12,6 +12,7 @@ export { default as "core/changes.js" } from "./core/changes.js" with { type: "t
 export { default as "core/download.js" } from "./core/download.js" with { type: "text" };
 export { default as "core/draft.js" } from "./core/draft.js" with { type: "text" };
 export { default as "core/editing.js" } from "./core/editing.js" with { type: "text" };
+export { default as "core/failed_reads.js" } from "./core/failed_reads.js" with { type: "text" };
 export { default as "core/groups.js" } from "./core/groups.js" with { type: "text" };
 export { default as "core/key_names.js" } from "./core/key_names.js" with { type: "text" };
 export { default as "core/live.js" } from "./core/live.js" with { type: "text" };

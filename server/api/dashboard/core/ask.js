@@ -37,10 +37,18 @@ function compareClocks(response, sentMs) {
   clockOffsetMs = dateMs > now || dateMs + 2_000 < sentMs ? dateMs + 500 - now : 0;
 }
 
+/** `fetch` throws for other characters in a header, which would look like an unreachable node. */
+const asToken = (text) => /^[!-~]{1,512}$/.test(text ?? "") ? text : null;
+
 /** The access token. It lives as long as the tab. */
 export const token = {
-  read: () => sessionStorage.getItem(tokenName),
-  write: (text) => sessionStorage.setItem(tokenName, text),
+  read: () => asToken(sessionStorage.getItem(tokenName)),
+  /** Drops the invisible characters that chat programs add. Returns false if the rest cannot be a token. */
+  write(text) {
+    const cleaned = asToken(text.replaceAll(/\p{Default_Ignorable_Code_Point}/gu, "").trim());
+    if (cleaned !== null) sessionStorage.setItem(tokenName, cleaned);
+    return cleaned !== null;
+  },
   forget: () => sessionStorage.removeItem(tokenName),
 };
 

@@ -8,6 +8,7 @@
  */
 import { whenRowsMayMove } from "./actions.js";
 import { ask } from "./ask.js";
+import { reportFailedRead } from "./failed_reads.js";
 import { useEffect, useRef, useState } from "./view.js";
 
 const pauseMsMax = 15_000;
@@ -19,7 +20,8 @@ const mayPass = ({ status }) => status === 0 || status === 429 || status >= 500;
 /**
  * The newest answer to `path`, asked again every `everyMs`; 0 for one answer. Null asks nothing.
  *
- * Returns `{ value, problem, time, refresh }`; `time` is when `value` came.
+ * Returns `{ value, problem, time, refresh }`; `time` is when `value` came. If no component reads `problem`, the
+ * frame shows a failure of the node.
  */
 export function useAnswer(path, everyMs = 0) {
   const [state, setState] = useState({ path: null });
@@ -65,6 +67,18 @@ export function useAnswer(path, everyMs = 0) {
       document.removeEventListener("visibilitychange", turn);
     };
   }, [path, everyMs]);
-  const known = state.path === path ? state : {};
-  return { ...known, refresh: () => refresh.current() };
+  const { value, problem, time } = state.path === path ? state : {};
+  let isShown = false;
+  useEffect(() => {
+    return problem && !isShown && mayPass(problem) ? reportFailedRead(path, problem) : undefined;
+  }, [problem?.message, path]);
+  return {
+    value,
+    time,
+    get problem() {
+      isShown = true;
+      return problem;
+    },
+    refresh: () => refresh.current(),
+  };
 }
