@@ -130,6 +130,7 @@ export const companions: Readonly<Record<string, readonly string[]>> = {
   "checks": ["key", "where"],
   "rights": ["prefix"],
   "listKeys tuples": ["delimiter"],
+  "listKeys colons": ["delimiter"],
   "listKeys paged": ["count_only"],
   "listKeys index": ["where"],
   "watchKeys at": ["initial"],

@@ -8,7 +8,7 @@
  * @module
  */
 const importForm = /^import (\{[\w\s,]+\}) from "(\.[^"]+)";$/gm;
-const exportForm = /^export ((?:const|class|(?:async )?function) (\w+))/gm;
+const exportForm = /^export ((?:const|class|(?:async )?function\*?) (\w+))/gm;
 const commentForm = /^\/\*\*[^]*?\*\/\n/gm;
 
 /**

@@ -4,6 +4,7 @@
  * @module
  */
 export { default as "formats/column_cells.js" } from "../../formats/column_cells.js" with { type: "text" };
+export { default as "formats/key_folders.js" } from "../../formats/key_folders.js" with { type: "text" };
 export { default as "formats/tuples.js" } from "../../formats/tuples.js" with { type: "text" };
 export { default as "app.js" } from "./app.js" with { type: "text" };
 export { default as "core/actions.js" } from "./core/actions.js" with { type: "text" };
@@ -14,7 +15,9 @@ export { default as "core/draft.js" } from "./core/draft.js" with { type: "text"
 export { default as "core/editing.js" } from "./core/editing.js" with { type: "text" };
 export { default as "core/failed_reads.js" } from "./core/failed_reads.js" with { type: "text" };
 export { default as "core/groups.js" } from "./core/groups.js" with { type: "text" };
+export { default as "core/key_counts.js" } from "./core/key_counts.js" with { type: "text" };
 export { default as "core/key_names.js" } from "./core/key_names.js" with { type: "text" };
+export { default as "core/key_patterns.js" } from "./core/key_patterns.js" with { type: "text" };
 export { default as "core/live.js" } from "./core/live.js" with { type: "text" };
 export { default as "core/past.js" } from "./core/past.js" with { type: "text" };
 export { default as "core/place.js" } from "./core/place.js" with { type: "text" };

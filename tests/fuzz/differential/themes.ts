@@ -88,7 +88,7 @@ export const usualInputs: Readonly<Record<string, string>> = {
   patchKey: "|upsert|Prefer|ttl",
   listKeys: "limit|limit reverse|at|where|where limit|where index|where order limit|order select|" +
     "group|group sum max|avg min where|count_only where|count_only paged|delimiter limit|" +
-    "delimiter tuples|keys_only start end|where explain",
+    "delimiter tuples|delimiter colons|keys_only start end|where explain",
   deleteRange: "|limit|start end",
   getHistory: "|limit",
   watchKeys: "from|from prev|initial|initial at|Last-Event-ID",

@@ -18,6 +18,7 @@ type Choice = Readonly<Record<string, unknown>>;
 const companions: Readonly<Record<string, Choice>> = {
   "max_staleness": { consistency: "bounded" },
   "tuples": { delimiter: "/" },
+  "colons": { delimiter: "/" },
   "paged": { count_only: true },
   "at": { initial: true },
   "replace": { job_id: "job" },

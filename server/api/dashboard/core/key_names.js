@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { folderEnds } from "../../../formats/key_folders.js";
 import { databaseOf, parseTuple, toArray, tupleOf } from "../../../formats/tuples.js";
 import { visible } from "./words.js";
 
@@ -68,7 +69,7 @@ export function readTuple(text) {
 export function foldersOf(name) {
   const bytes = bytesOf(name), tuple = tupleOf(bytes);
   return [
-    ...[...(tuple?.database ?? bytes).matchAll(/\//g)].map(({ index }) => index + 1),
+    ...folderEnds(tuple?.database ?? bytes),
     ...tuple?.parts.slice(0, -1).map(({ end }) => end) ?? [],
   ].map((end) => nameOfBytes(bytes.slice(0, end)));
 }

@@ -1,12 +1,15 @@
 /**
- * Finds keys by any part of their name. The API selects keys by prefix only, so the browser filters pages of keys.
+ * Finds keys by a part of their name or by a pattern. The API selects keys by prefix only, so the browser filters
+ * pages of keys: first those under the likely prefixes, then all others.
  *
  * @module
  */
 import { ask, queryOf } from "../core/ask.js";
-import { nameOf, showKey } from "../core/key_names.js";
+import { bytesOf, nameOf, showKey } from "../core/key_names.js";
+import { isPattern, likelyPrefixes, matcherOf } from "../core/key_patterns.js";
 import { stampAt } from "../core/past.js";
 import { go, linkTo } from "../core/place.js";
+import { maySome } from "../core/rights.js";
 import { htm, useEffect, useLayoutEffect, useRef, useState } from "../core/view.js";
 import { count, many } from "../core/words.js";
 import { Section } from "./heading.js";
@@ -19,57 +22,62 @@ const scanCountMax = 100_000, matchCountMax = 100;
 export function SearchBox({ search = "", at }) {
   const [text, setText] = useState(search);
   useLayoutEffect(() => setText(search), [search]);
-  const submit = submitting(() => go("keys", "", { search: text.trim(), at }));
+  const submit = submitting(() => go("keys", "", { search: text, at }));
   return htm`<form class="field" role="search" onSubmit=${submit}>
-    <input type="search" aria-label="Search keys" placeholder="Search keys …" autocapitalize="off"
-      spellcheck=${false}
+    <input type="search" aria-label="Search keys" placeholder="Search keys, such as user:*"
+      autocapitalize="off" spellcheck=${false}
       value=${text} onInput=${(event) => setText(event.target.value)} />
   </form>`;
 }
 
-/** Lists the keys that contain `search`, ignoring case. `at` is a time in ISO form, or undefined for now. */
-export function SearchResults({ search, at, isAlone }) {
-  const [state, setState] = useState({ names: [], scanned: 0, start: "", isBusy: true });
+/** Lists the keys that `search` finds. `at` is a time in ISO form, or undefined for now. */
+export function SearchResults({ search, at, isAlone, who }) {
+  const prefixes = [...likelyPrefixes(search).filter((one) => maySome(who, "read", one)), ""];
+  // `stage` is the index of the prefix that is being read, and `start` is where that continues.
+  const [state, setState] = useState({ names: [], scanned: 0, stage: 0, isBusy: true });
   const isOver = useRef(false);
   const scan = async () => {
-    let { names, scanned, start } = state;
+    let { names, scanned, stage, start, isCut } = state, readCount = 0, cursor, problem;
+    const matches = matcherOf(search), matchEnd = names.length + matchCountMax;
     const consistency = isAlone && !at ? "eventual" : undefined;
-    const wanted = search.toLowerCase(),
-      scanEnd = scanned + scanCountMax,
-      matchEnd = names.length + matchCountMax;
+    const shape = { keys_only: true, limit: pageSize, at: stampAt(Date.parse(at)), consistency };
+    const isPaused = () => readCount >= scanCountMax || names.length >= matchEnd || isOver.current;
     try {
-      while (start !== null && scanned < scanEnd && names.length < matchEnd && !isOver.current) {
-        setState({ names, scanned, start, isBusy: true });
-        // A cursor would expire while the user reads the results.
-        const query = queryOf({
-          start: start || undefined,
-          keys_only: true,
-          limit: pageSize,
-          at: stampAt(Date.parse(at)),
-          consistency,
-        });
-        const { entries, cursor } = await ask(`/v1/kv?${query}`, { timeoutMs: 60_000 });
+      while (stage < prefixes.length && !isPaused()) {
+        setState({ names, scanned, stage, start, isCut, isBusy: true });
+        // The cursor is not kept over a pause, because it would expire.
+        const query = cursor ? { cursor } : { prefix: prefixes[stage], start, ...shape };
+        const page = await ask(`/v1/kv?${queryOf(query)}`, { timeoutMs: 60_000 });
+        const searched = prefixes.slice(0, stage).map(bytesOf);
+        isCut ||= page.isCut;
         names = [...names];
         let read = 0;
-        while (read < entries.length && names.length < matchEnd) {
-          const name = nameOf(entries[read++]);
-          if (showKey(name).toLowerCase().includes(wanted)) names.push(name);
+        while (read < page.entries.length && names.length < matchEnd) {
+          const name = nameOf(page.entries[read++]);
+          start = `${name}\0`;
+          if (searched.some((prefix) => bytesOf(name).startsWith(prefix))) continue;
+          scanned++;
+          if (matches(name)) names.push(name);
         }
-        scanned += read;
-        start = read > 0 && (cursor || read < entries.length)
-          ? `${nameOf(entries[read - 1])}\0`
-          : null;
+        readCount += read;
+        cursor = page.cursor;
+        if (!cursor && read === page.entries.length) [stage, start] = [stage + 1, undefined];
       }
-      setState({ names, scanned, start });
-    } catch (problem) {
-      setState({ names, scanned, start, problem });
+    } catch (error) {
+      problem = error;
     }
+    setState({ names, scanned, stage, start, isCut, problem });
   };
   useEffect(() => void scan(), []);
   useEffect(() => () => isOver.current = true, []);
-  const { names, scanned, start, isBusy, problem } = state;
-  return htm`<${Section} title=${`${many(names.length, "key")} with “${search}”`}
-    end=${`${start === null ? "all" : "first"} ${count(scanned)} searched`}>
+  const { names, scanned, stage, isCut, isBusy, problem } = state;
+  const isComplete = stage >= prefixes.length;
+  const found = `${many(names.length, "key")} ${isPattern(search) ? "matching" : "with"}`;
+  return htm`<${Section}
+    title=${`${found} “${search.trim() || search}”${isComplete ? "" : " so far"}`}
+    end=${`${isComplete ? "all " : ""}${count(scanned)} searched`}>
+    <a class="link to-tree" href=${linkTo("keys", "", { at })}>Back to all keys</a>
+    ${isCut && htm`<p class="soft small">Filtered by token permissions</p>`}
     <ul class="matches">
       ${
         names.map((name) => htm`<li><a class="mono link"
@@ -78,7 +86,7 @@ export function SearchResults({ search, at, isAlone }) {
     </ul>
     ${problem && htm`<p class="critical" role="alert">${problem.message}</p>`}
     ${
-      start !== null && htm`<button disabled=${isBusy}
+      !isComplete && htm`<button disabled=${isBusy}
       onClick=${scan}>${isBusy ? "Searching …" : "Search further"}</button>`
     }
   <//>`;

@@ -7,17 +7,18 @@
 import { queryOf } from "../core/ask.js";
 import { htm, useEffect, useLayoutEffect, useRef, useState } from "../core/view.js";
 import { tupleOf } from "../../../formats/tuples.js";
+import { useKeyCount } from "../core/key_counts.js";
 import { bytesOf, decodeName, foldersOf, nameOf, nameOfBytes, showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { stampAt } from "../core/past.js";
 import { linkTo } from "../core/place.js";
-import { count, many } from "../core/words.js";
+import { count, many, unknown } from "../core/words.js";
 import { Icon } from "./icons.js";
 
 const floorMax = 100;
 const tupleLengthMax = 20;
-/** A larger folder is counted only when it is opened. */
-const recountMax = 1_000;
+/** With more open folders than this, each is listed less often. */
+const fastFolderCountMax = 10;
 
 /** Returns the part of a name that follows its folder. A short tuple is shown whole. */
 function labelOf(name, prefix) {
@@ -57,19 +58,19 @@ function rangeOf(prefix, { at, isAlone, start = undefined }) {
   };
 }
 
-/** The number of keys in an open folder. A count scans its range, so it stops after one page. */
+/** The number of keys in an open folder. */
 function KeyCount({ folder, at, isAlone }) {
-  const [isSmall, setSmall] = useState(false);
-  const { value } = useAnswer(
-    `/v1/kv?count_only&paged&${queryOf(rangeOf(folder, { at, isAlone }))}`,
-    isSmall && at === null ? 5000 : 0,
-  );
-  useEffect(() => void (value && setSmall(!value.cursor && value.count <= recountMax)), [value]);
+  const range = queryOf(rangeOf(folder, { at, isAlone }));
+  const { count: keyCount, isLowerBound, problem } = useKeyCount(range, at === null);
+  const [text, title] = problem
+    ? [unknown, `Not counted: ${problem.message}`]
+    : keyCount === undefined
+    ? ["…", "Counting"]
+    : isLowerBound
+    ? [`≥ ${count(keyCount)}`, `At least ${many(keyCount, "key")}`]
+    : [count(keyCount), many(keyCount, "key")];
   // The count changes, so it is no part of the item's accessible name.
-  return value && htm`<span class="soft small" aria-hidden="true"
-    title=${`${value.cursor ? "At least " : ""}${many(value.count, "key")}`}>
-    ${count(value.count)}${value.cursor ? "+" : ""}
-  </span>`;
+  return htm`<span class="soft small count" aria-hidden="true" title=${title}>${text}</span>`;
 }
 
 function Folder({ folder, prefix, level, ...rest }) {
@@ -128,10 +129,11 @@ function Unlisted({ next, ...common }) {
 function Floor({ prefix, start, level, ...rest }) {
   const [hasMore, showMore] = useState(false);
   const range = rangeOf(prefix, { at: rest.at, isAlone: rest.isAlone, start });
-  const query = queryOf({ ...range, delimiter: "/", tuples: true, limit: floorMax });
+  const query = queryOf({ ...range, delimiter: "/", tuples: true, colons: true, limit: floorMax });
   // The node has escaped the start already.
   const path = `/v1/kv?${query}${start ? `&start=${start}` : ""}`;
-  const { value, problem, refresh } = useAnswer(path, rest.at === null ? 5000 : 0);
+  const everyMs = 5000 * Math.max(1, Math.ceil(rest.opened.size / fastFolderCountMax));
+  const { value, problem, refresh } = useAnswer(path, rest.at === null ? everyMs : 0);
   // The selected key may have just been created.
   useEffect(() => void (value && refresh()), [rest.chosen]);
   if (!value) return problem ? remark(problem.message, level) : null;
@@ -154,6 +156,7 @@ function Floor({ prefix, start, level, ...rest }) {
         ? htm`<${Floor} key="rest" start=${value.next} ...${common} />`
         : htm`<li role="none">
         <button role="treeitem" aria-level=${level + 1} class="soft"
+          style=${{ paddingLeft: `${26 + level * 16}px` }}
           onClick=${() => showMore(true)}>
           Show more
         </button>

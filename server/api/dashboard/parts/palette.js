@@ -4,8 +4,9 @@
  * @module
  */
 import { queryOf } from "../core/ask.js";
-import { htm, useState } from "../core/view.js";
-import { nameOf, readTuple, showKey } from "../core/key_names.js";
+import { htm, useEffect, useState } from "../core/view.js";
+import { nameOf, showKey } from "../core/key_names.js";
+import { isPattern, likelyPrefixes, matcherOf } from "../core/key_patterns.js";
 import { useAnswer } from "../core/live.js";
 import { go } from "../core/place.js";
 import { maySome } from "../core/rights.js";
@@ -13,7 +14,9 @@ import { settings, titleOf } from "../core/words.js";
 import { Dialog } from "./dialog.js";
 import { Icon } from "./icons.js";
 
-const shownMax = 14, keyCountMax = 8;
+const keyCountMax = 8;
+/** A pattern is tested against this many keys under its prefix. */
+const candidateCountMax = 500;
 
 function changeZone() {
   settings.isUtc = !settings.isUtc;
@@ -21,8 +24,24 @@ function changeZone() {
   dispatchEvent(new HashChangeEvent("hashchange"));
 }
 
+/** Returns the first keys that start with the text, or match it as a pattern. `hasMore` is set if there may be others. */
+function useKeys(text, who) {
+  const limit = isPattern(text) ? candidateCountMax : keyCountMax;
+  const [typed = null, trimmed = null] = likelyPrefixes(text)
+    .filter((prefix) => who && maySome(who, "read", prefix))
+    .map((prefix) => `/v1/kv?${queryOf({ prefix, keys_only: true, limit })}`);
+  const answers = [useAnswer(typed), useAnswer(trimmed)];
+  const names = [...new Set(answers.flatMap(({ value }) => value?.entries.map(nameOf) ?? []))];
+  const keys = isPattern(text) ? names.filter(matcherOf(text)) : names;
+  return {
+    keys: keys.slice(0, keyCountMax),
+    hasMore: keys.length > keyCountMax || answers.some(({ value }) => value?.cursor),
+    problem: answers.find(({ problem }) => problem)?.problem,
+  };
+}
+
 /** Returns all that the text may mean: `{ icon, title, kind, run }`. */
-function findActions({ text, names, nodes, keys, changeTheme }) {
+function findActions({ text, names, nodes, keys, hasMore, changeTheme }) {
   const zone = `Show times in ${settings.isUtc ? "local time" : "UTC"}`;
   const toPlace = (name) => ({
     icon: name,
@@ -41,26 +60,27 @@ function findActions({ text, names, nodes, keys, changeTheme }) {
     ...nodes.map(({ name }) => name).map(to("cluster", "node")),
     { icon: "overview", title: "Toggle theme", kind: "setting", run: changeTheme },
     { icon: "activity", title: zone, kind: "setting", run: changeZone },
-  ].filter(({ title }) => title.toLowerCase().includes(text.toLowerCase()));
-  const found = keys.map(nameOf).map(to("keys", "key"));
+  ].filter(({ title }) => title.toLowerCase().includes(text.trim().toLowerCase()));
+  const found = keys.map(to("keys", "key"));
   const search = {
     icon: "keys",
-    title: `Keys that contain “${text}”`,
+    title: `${hasMore ? "More keys" : "Keys"} that ${isPattern(text) ? "match" : "contain"} “${
+      text.trim() || text
+    }”`,
     kind: "search",
     run: () => go("keys", "", { search: text }),
   };
-  return [...fixed.slice(0, shownMax - found.length), ...found, ...text.trim() ? [search] : []];
+  return [...fixed, ...found, ...text ? [search] : []];
 }
 
 export function Palette({ who, names, nodes, close, changeTheme }) {
   const [text, setText] = useState("");
   const [index, setIndex] = useState(0);
-  const prefix = readTuple(text) ?? readTuple(`${text}]`) ?? text;
-  const query = queryOf({ prefix, keys_only: "true", limit: keyCountMax });
-  const { value } = useAnswer(
-    text.length > 1 && who && maySome(who, "read", prefix) ? `/v1/kv?${query}` : null,
-  );
-  const actions = findActions({ text, names, nodes, keys: value?.entries ?? [], changeTheme });
+  const { keys, hasMore, problem } = useKeys(text, who);
+  const actions = findActions({ text, names, nodes, keys, hasMore, changeTheme });
+  useEffect(() => {
+    document.getElementById(`found-${index}`)?.scrollIntoView({ block: "nearest" });
+  }, [index]);
   const run = (action) => {
     close();
     action?.run();
@@ -77,7 +97,7 @@ export function Palette({ who, names, nodes, close, changeTheme }) {
     setIndex(0);
   };
   return htm`<${Dialog} class="palette" close=${close} label="Go to">
-    <input type="search" placeholder="Key prefix, node or page …" role="combobox"
+    <input type="search" placeholder="Key, pattern, node or page …" role="combobox"
       aria-expanded="true" aria-controls="found" aria-activedescendant=${`found-${index}`}
       value=${text} onInput=${type} onKeyDown=${press} />
     <ul id="found" role="listbox" aria-label="Results">
@@ -92,10 +112,7 @@ export function Palette({ who, names, nodes, close, changeTheme }) {
           <span class="soft small">${action.kind}</span>
         </li>`)
       }
-      ${
-        actions.every(({ kind }) => kind === "search") && htm`<li
-        class="soft">No matches by prefix</li>`
-      }
     </ul>
+    ${problem && htm`<p class="critical" role="alert">${problem.message}</p>`}
   <//>`;
 }

@@ -365,7 +365,7 @@ export function Keys({ place, who, overview, say }) {
         say=${say} />`
         : place.query.search
         ? htm`<${SearchResults} key=${`${at} ${place.query.search}`} search=${place.query.search}
-        at=${place.query.at} isAlone=${isAlone} />`
+        at=${place.query.at} isAlone=${isAlone} who=${who} />`
         : htm`<${Hint} at=${at} say=${say} />`
     }
   </div>`;

@@ -14,6 +14,7 @@ import {
   prefixRange,
   type StoredEntry,
 } from "../../../node/mod.ts";
+import { folderEnds } from "../../../formats/key_folders.js";
 import { tupleOf } from "../../../formats/tuples.js";
 import type { AppContext } from "../../../requests/context/context.ts";
 
@@ -26,6 +27,8 @@ export interface FolderRequest {
   readonly delimiter: string;
   /** Groups Deno KV keys by their next part, regardless of delimiters in it. */
   readonly groupsTuples?: boolean;
+  /** Ends folders at slashes and colons, as `folderEnds` does. */
+  readonly splitsAtColons?: boolean;
   /** Most folders and keys together. */
   readonly limit: number;
   readonly at?: number;
@@ -56,7 +59,7 @@ const scanCountMax = 32;
 /** Reads the folders and keys of a range. Without `at` they may be of several versions. @throws {ShardError} */
 export async function readFolders(
   { clock, database }: Pick<AppContext, "clock"> & { readonly database: Pick<Database, "scan"> },
-  { range, prefix, delimiter, groupsTuples, limit, ...options }: FolderRequest,
+  { range, prefix, delimiter, groupsTuples, splitsAtColons, limit, ...options }: FolderRequest,
 ): Promise<Folders> {
   const folders: string[] = [];
   const entries: StoredEntry[] = [];
@@ -74,7 +77,7 @@ export async function readFolders(
       if (folders.length + entries.length === limit) {
         return { folders, entries, next: key, version };
       }
-      folder = folderOf(key, { prefix, delimiter, groupsTuples });
+      folder = folderOf(key, { prefix, delimiter, groupsTuples, splitsAtColons });
       if (folder === undefined) entries.push(entry);
       else folders.push(folder.name);
     }
@@ -90,12 +93,18 @@ export async function readFolders(
 /** Returns the folder directly below the prefix that contains a key, if there is one. */
 function folderOf(
   key: string,
-  { prefix, delimiter, groupsTuples }: Pick<FolderRequest, "prefix" | "delimiter" | "groupsTuples">,
+  { prefix, delimiter, groupsTuples, splitsAtColons }: Pick<
+    FolderRequest,
+    "prefix" | "delimiter" | "groupsTuples" | "splitsAtColons"
+  >,
 ): Folder | undefined {
   const tuple = groupsTuples ? tupleOf(key) : undefined;
-  const place = (tuple?.database ?? key).indexOf(delimiter, prefix.length);
-  if (place >= 0) {
-    const name = key.slice(0, place + delimiter.length);
+  const text = tuple?.database ?? key;
+  const end = splitsAtColons
+    ? folderEnds(text).find((end) => end > prefix.length)
+    : endOf(text, delimiter, prefix.length);
+  if (end !== undefined) {
+    const name = key.slice(0, end);
     return { name, end: prefixRange(name).end };
   }
   const part = tuple?.parts.find(({ end }) => end > prefix.length && end < key.length);
@@ -103,4 +112,10 @@ function folderOf(
   const name = key.slice(0, part.end);
   // No part starts with byte 255. After a string, it means that the string continues.
   return { name, end: `${name}\xff` };
+}
+
+/** Returns the offset after the first occurrence of a delimiter from `start` on. */
+function endOf(text: string, delimiter: string, start: number): number | undefined {
+  const place = text.indexOf(delimiter, start);
+  return place < 0 ? undefined : place + delimiter.length;
 }

@@ -122,6 +122,7 @@ const listQuery = {
   paged: flag,
   delimiter: text,
   tuples: flag,
+  colons: flag,
   at: {
     ...moment,
     parse(given: unknown, times?: TimeSource) {
@@ -198,6 +199,7 @@ export function rangeRoutes(
         paged: "With count_only, count part of the range and return a cursor for the rest",
         delimiter: "Group keys into folders at the first occurrence of this text after the prefix",
         tuples: "With delimiter, group Deno KV keys by their next part",
+        colons: "With delimiter=/, also end folders at colons, except in URLs and timestamps",
         where:
           "Filter condition; repeat it to combine conditions with AND. The field . is the whole value",
         order: "Sort fields; a leading - sorts in descending order, so -. ranks counters",
@@ -246,6 +248,9 @@ export function rangeRoutes(
         const request = cursor === undefined
           ? { ...asked, range: cutRange(exchange, asked.range) }
           : asked;
+        if (query.colons && query.delimiter !== "/") {
+          throw unreadable({ parameter: "colons" }, "it requires delimiter=/");
+        }
         if (query.delimiter !== undefined) return await answerFolders(exchange, query, request);
         if (query.tuples) throw unreadable({ parameter: "tuples" }, "it requires delimiter");
         // The later pages of a list outlast its index.
@@ -472,6 +477,7 @@ async function answerFolders(
     prefix,
     delimiter,
     groupsTuples: query.tuples,
+    splitsAtColons: query.colons,
     limit,
     at,
     freshness,

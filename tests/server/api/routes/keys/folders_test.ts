@@ -84,3 +84,26 @@ Deno.test("GET /v1/kv?delimiter=&tuples groups Deno KV keys by their next part",
   ]);
   equal((await (await h.send("GET", "/v1/kv?tuples")).json()).code, "invalid_request");
 });
+
+Deno.test("GET /v1/kv?delimiter=/&colons also ends folders at colons", async () => {
+  const h = harness();
+  const sessions = Array.from({ length: 40 }, (_, at) => `session:${at}`);
+  const time = "log/2027-01-09T13:00:00";
+  for (
+    const key of [...sessions, "session", "session;", "a/b:c", "a:b/c", time, "u:http://x:1/y"]
+  ) {
+    await put(h, encodeURIComponent(key), "1");
+  }
+  deepEqual(names(await read(h, "colons")), [
+    ["a/", "a:", "log/", "session:", "u:"],
+    ["session", "session;"],
+  ]);
+  deepEqual(names(await read(h, "colons&prefix=a/")), [["a/b:"], []]);
+  deepEqual(names(await read(h, "colons&prefix=log/")), [[], [time]]);
+  deepEqual(names(await read(h, "colons&prefix=u:")), [["u:http://x:1/"], []]);
+  deepEqual(names(await read(h, "prefix=a/")), [[], ["a/b:c"]]);
+  for (const query of ["colons", "colons&delimiter=-"]) {
+    const response = await h.send("GET", `/v1/kv?${query}`);
+    equal((await problem(response, 400, "invalid_request")).parameter, "colons");
+  }
+});
