@@ -29,6 +29,8 @@ export const conditionCountMax = 16;
 export const querySizeBytesMax = 8_192;
 /** Most results of a query with an order, on all its pages. */
 export const orderedCountMax = 10_000;
+/** Large pages may exceed that, up to this many pages: the cost of an order is one scan for each page. */
+export const orderedPageCountMin = 10;
 /** Time for which a cursor holds its version after its last page. */
 export const cursorLeaseMs = 60_000;
 /** Most keys that one range delete removes. */

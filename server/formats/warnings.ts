@@ -16,6 +16,7 @@ export const warningCodes = [
   "copies_kept",
   "unknown_field",
   "mistyped_operand",
+  "object_field",
 ] as const;
 
 /** The code of a warning. */

@@ -105,8 +105,8 @@ export const intendedDifferences: readonly Intended[] = [
     omits: (_, { body }) => /reads come to more than 16777216/.test(String(partAt(body, "detail"))),
   },
   {
-    reason: "This warning needs a further read, which a node skips if it is busy or slow",
-    hides: /\.warnings\.unknown_field$/,
+    reason: "These warnings need a further read, which a node skips if it is busy or slow",
+    hides: /\.warnings\.(unknown_field|object_field)$/,
   },
   {
     reason: "0.7.0 refuses a write that would bypass an index, or change a value silently",

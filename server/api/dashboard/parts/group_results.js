@@ -8,6 +8,7 @@ import {
   groupColumns,
   groupsCsv,
   meanText,
+  nullText,
   sortGroups,
   totalColumns,
   totalTitles,
@@ -15,6 +16,7 @@ import {
 import { cellText } from "../core/result_columns.js";
 import { htm, useState } from "../core/view.js";
 import { count, many, percent, unknown } from "../core/words.js";
+import { Action } from "./action.js";
 import { Section } from "./heading.js";
 import { Bar } from "./node_table.js";
 import { showCell } from "./query_results.js";
@@ -52,7 +54,7 @@ export function GroupResults({ groups, fields, overall, isCut }) {
       valueOf,
       show: (group) =>
         valueOf(group) === null
-          ? htm`<span class="soft">(missing)</span>`
+          ? htm`<span class="soft">${nullText(group, index)}</span>`
           : showCell(valueOf(group)),
       total: overall && index === 0 && "All matches",
     })),
@@ -85,7 +87,7 @@ export function GroupResults({ groups, fields, overall, isCut }) {
   const share = shareColumn(whole, totals.length > 0 ? "share wide" : "preview");
   const save = () => download(isGrouped ? "groups.csv" : "totals.csv", groupsCsv(rows, fields));
   return htm`<${Section} title=${isGrouped ? many(groups.length, "group") : "Totals"}
-    end=${rows.length > 0 && htm`<button class="bare" onClick=${save}>Download CSV</button>`}>
+    end=${rows.length > 0 && htm`<${Action} class="bare" run=${save}>Download CSV<//>`}>
     ${isCut && htm`<p class="soft small">Filtered by token permissions</p>`}
     ${
       rows.length > 0 && htm`<div class=${isGrouped ? "" : "totals"}>

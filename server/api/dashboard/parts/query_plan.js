@@ -3,42 +3,40 @@
  *
  * @module
  */
-import { ask, queryOf } from "../core/ask.js";
+import { say } from "../core/actions.js";
+import { queryOf } from "../core/ask.js";
 import { showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { htm, useEffect, useState } from "../core/view.js";
 import { count, tellJob } from "../core/words.js";
+import { Action } from "./action.js";
 import { Section } from "./heading.js";
 import { figures, Table } from "./table.js";
-import { attempt } from "../core/actions.js";
 
 /** Calls `rerun` once the index is ready. */
-function CreateIndex({ index, rerun, say }) {
+function CreateIndex({ index, rerun }) {
   const [id, setId] = useState(null);
   const { value: job, problem } = useAnswer(id && `/v1/admin/jobs/${id}`, 500);
-  const finish = (text = `The index on ${index.fields} is ready`) => {
-    say({ text });
-    rerun();
-  };
+  const ready = `The index on ${index.fields} is ready`;
   useEffect(() => {
-    if (job?.state === "done") finish();
-    else if (job?.state === "failed") finish(`The index build failed: ${job.reason}`);
-    else if (problem?.status === 404) rerun();
+    if (job?.state === "done") say({ text: ready });
+    else if (job?.state === "failed") {
+      say({ text: `The index build failed: ${job.reason}`, isFailure: true });
+    } else if (problem?.status !== 404) return;
+    rerun();
   }, [job?.state, problem]);
-  const create = () =>
-    attempt(say, async () => {
-      // The declaration commits on every shard.
-      const options = { method: "PUT", timeoutMs: 60_000 };
-      const created = await ask(`/v1/admin/indexes?${queryOf(index)}`, options);
-      if (created.id) setId(created.id);
-      else finish();
-    });
+  const create = async (send) => {
+    // The declaration commits on every shard. Repeating it returns the same index.
+    const options = { method: "PUT", timeoutMs: 60_000 };
+    const created = await send(`/v1/admin/indexes?${queryOf(index)}`, options);
+    if (created.id) return setId(created.id);
+    rerun();
+    return ready;
+  };
   return id
     ? htm`<b role="status">Building the index${job && `: ${tellJob(job).detail}`}</b>`
-    : htm`<button onClick=${create}
-      title=${`${index.fields} under ${
-        showKey(index.prefix) || "all keys"
-      }`}>Create index</button>`;
+    : htm`<${Action} run=${create}
+      title=${`${index.fields} under ${showKey(index.prefix) || "all keys"}`}>Create index<//>`;
 }
 
 /** `source` is an explanation or the details of an error. */

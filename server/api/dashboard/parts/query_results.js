@@ -16,16 +16,16 @@ import {
   pathsOf,
   totalOf,
 } from "../core/result_columns.js";
-import { htm, useState } from "../core/view.js";
+import { htm } from "../core/view.js";
 import { count, many, visible } from "../core/words.js";
+import { Action } from "./action.js";
 import { Section } from "./heading.js";
 import { Table } from "./table.js";
-import { attempt } from "../core/actions.js";
 
 export const patience = { timeoutMs: 60_000 };
 const columnCountMax = 20, cellLengthMax = 120;
-/** A download is held in memory. */
-const downloadCountMax = 100_000;
+/** A download is held in memory. The node sorts ten pages without an index. */
+const downloadPageSize = 10_000, downloadCountMax = 10 * downloadPageSize;
 
 const rowOf = (entry) => ({ entry, fields: fieldsOf(entry.value) });
 export const showCell = (value) => {
@@ -35,36 +35,37 @@ export const showCell = (value) => {
 
 const entriesNdjson = (entries) => entries.map((entry) => `${JSON.stringify(entry)}\n`).join("");
 
-/** Downloads all results, not only those shown. `path` is the query without its `limit`. */
-function Downloads({ path, say }) {
-  const [isBusy, setBusy] = useState(false);
-  const save = async (name, format) => {
-    setBusy(true);
-    await attempt(say, async () => {
-      let page = await ask(`${path}&limit=10000`, patience), { entries } = page;
-      while (page.cursor) {
-        if (entries.length >= downloadCountMax) {
-          throw new Error(
-            `A download is limited to ${count(downloadCountMax)} results; use ankylo export`,
-          );
-        }
-        page = await ask(`/v1/kv?${queryOf({ cursor: page.cursor })}`, patience);
-        entries = entries.concat(page.entries);
-      }
-      download(name, format(entries));
-    });
-    setBusy(false);
+/** Returns all results, not only those shown. `path` is the query without its `limit`. */
+async function readAll(path, total) {
+  const tooMany = new Error(
+    `A download is limited to ${
+      count(downloadCountMax)
+    } results; add a condition, or use ankylo export`,
+  );
+  if (total > downloadCountMax) throw tooMany;
+  let page = await ask(`${path}&limit=${downloadPageSize}`, patience), { entries } = page;
+  while (page.cursor) {
+    if (entries.length >= downloadCountMax) throw tooMany;
+    page = await ask(`/v1/kv?${queryOf({ cursor: page.cursor })}`, patience);
+    entries = entries.concat(page.entries);
+  }
+  return entries;
+}
+
+function Downloads({ path, total }) {
+  const saving = (name, format) => async () => {
+    const entries = await readAll(path, total);
+    download(name, format(entries));
+    return `Downloaded ${many(entries.length, "result")} as ${name}`;
   };
   return htm`
-    <button class="bare" disabled=${isBusy}
-      onClick=${() => save("results.csv", entriesCsv)}>Download CSV</button>
-    <button class="bare" disabled=${isBusy}
-      onClick=${() => save("results.ndjson", entriesNdjson)}>Download NDJSON</button>`;
+    <${Action} class="bare" run=${saving("results.csv", entriesCsv)}>Download CSV<//>
+    <${Action} class="bare" run=${saving("results.ndjson", entriesNdjson)}>Download NDJSON<//>`;
 }
 
 /** `total` counts all matches, if known. Sorting reruns the query, so that it covers the results not yet loaded. */
 export function EntryResults(
-  { entries, total, hasMore, isCut, order = "", sortBy, path, say, children },
+  { entries, total, hasMore, isCut, order = "", sortBy, path, children },
 ) {
   const rows = entries.map(rowOf), paths = pathsOf(rows.map(({ fields }) => fields));
   const [firstOrder] = /^(?:"(?:[^"\\]|\\.)*"|[^,])*/.exec(order);
@@ -117,8 +118,7 @@ export function EntryResults(
     ? `First ${many(rows.length, "result")}`
     : `First ${count(rows.length)} of ${many(total, "result")}`;
   return htm`<${Section} title=${title} end=${
-    rows.length > 0 && htm`<${Downloads} path=${path}
-    say=${say} />`
+    rows.length > 0 && htm`<${Downloads} path=${path} total=${total} />`
   }>
     ${isCut && htm`<p class="soft small">Filtered by token permissions</p>`}
     ${

@@ -4,7 +4,7 @@
  * @module
  */
 import { ask, queryOf } from "../core/ask.js";
-import { splitFields, totalTitles } from "../core/groups.js";
+import { splitFields, totalTitles, withObjectCounts } from "../core/groups.js";
 import { readTuple } from "../core/key_names.js";
 import { go } from "../core/place.js";
 import { maySome, rightsInWords } from "../core/rights.js";
@@ -53,6 +53,14 @@ const resultPathOf = (query) =>
       ? { group: tightenList(query.group), ...totalsOf(query) }
       : { order: tightenList(query.order), select: tightenList(query.select) },
   );
+
+/** Returns a prefix without surrounding spaces and a final `*`, unless a key really starts with it. */
+async function intendedPrefix({ prefix = "" }, who) {
+  const plain = prefix.trim().replace(/\*$/, "");
+  if (plain === prefix || !maySome(who, "read", prefix)) return plain;
+  const path = `/v1/kv?${queryOf({ prefix, keys_only: true, limit: 1 })}`;
+  return await ask(path).then(({ entries }) => entries.length > 0 ? prefix : plain, () => prefix);
+}
 
 function QueryForm({ query, run }) {
   const [draft, setDraft] = useState(query);
@@ -107,9 +115,16 @@ function Results({ query, run, ...rest }) {
     update({ isBusy: true, problem: undefined });
     try {
       const page = await ask(cursor ? `/v1/kv?${queryOf({ cursor })}` : firstPage, patience);
+      const groupsWith = async (where) => {
+        const parameters = { group: tightenList(query.group), where, at: page.versionstamp };
+        return (await ask(pathOf(query, parameters), patience)).groups;
+      };
       update(
         isSummary(query)
-          ? { groups: page.groups ?? [page], isCut: page.isCut }
+          ? {
+            groups: await withObjectCounts(page.groups ?? [page], fields, groupsWith),
+            isCut: page.isCut,
+          }
           : { ...page, entries: [...entries ?? [], ...page.entries] },
       );
       if (!explanation) update({ explanation: await ask(`${firstPage}&explain`, patience) });
@@ -133,8 +148,7 @@ function Results({ query, run, ...rest }) {
     ${
       entries && htm`<${EntryResults} entries=${entries} total=${overall?.count}
       hasMore=${Boolean(cursor)} isCut=${isCut}
-      order=${tightenList(query.order)} sortBy=${(order) => run({ ...query, order })} path=${path}
-      say=${rest.say}>
+      order=${tightenList(query.order)} sortBy=${(order) => run({ ...query, order })} path=${path}>
       ${cursor && htm`<button disabled=${isBusy} onClick=${load}>Show more</button>`}
     <//>`
     }
@@ -146,14 +160,15 @@ function Results({ query, run, ...rest }) {
     }`;
 }
 
-export function Query({ place: { query }, who, isAdmin, overview, say }) {
+export function Query({ place: { query }, who, isAdmin, overview }) {
   const [runCount, setRunCount] = useState(0);
   const rerun = () => {
     warnings.forgetReads();
     setRunCount((count) => count + 1);
   };
   const path = resultPathOf(query);
-  const run = (draft) => {
+  const run = async (typed) => {
+    const draft = { ...typed, prefix: await intendedPrefix(typed, who) };
     if (query.run && resultPathOf(draft) === path) rerun();
     go("query", "", { ...draft, run: "1" });
   };
@@ -164,7 +179,6 @@ export function Query({ place: { query }, who, isAdmin, overview, say }) {
       ${
         query.run && (maySome(who, "read", prefixOf(query))
           ? htm`<${Results} key=${`${runCount} ${path}`} query=${query} run=${run} rerun=${rerun}
-          say=${say}
           canIndex=${isAdmin && !overview.standby} />`
           : htm`<p class="critical"
           role="alert">The token may not read this prefix. It has ${rightsInWords(who)}.</p>`)

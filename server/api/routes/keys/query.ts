@@ -40,6 +40,7 @@ import { keyText } from "../../../formats/keys.ts";
 import {
   conditionCountMax,
   orderedCountMax,
+  orderedPageCountMin,
   pageEntryCountDefault,
   querySizeBytesMax,
   timeoutMsDefault,
@@ -69,6 +70,7 @@ import {
 } from "./totals.ts";
 import type { TypeOf } from "../../../formats/schema_types.ts";
 import { warnOfUnknownFields } from "./field_warnings.ts";
+import { warnOfObjectFields } from "./object_fields.ts";
 import { warnOfMistypedOperands } from "./operand_types.ts";
 
 /** Parameters of a query. */
@@ -162,9 +164,10 @@ export async function queryPage(
   const { limit = pageEntryCountDefault, before } = request;
   const page = { limit, isExplained, afterKey: before?.key, snapshot };
   const found = await runWhole(exchange, request, page);
-  const leftCount = orderedCountMax - (before?.count ?? 0);
+  const countMax = Math.max(orderedCountMax, orderedPageCountMin * limit);
+  const leftCount = countMax - (before?.count ?? 0);
   if (found.entries.length <= leftCount || isOrderGiven(found)) return found;
-  if (leftCount <= 0) throw await tooManyOrdered(exchange, request);
+  if (leftCount <= 0) throw await tooManyOrdered(exchange, request, countMax);
   return { ...found, entries: found.entries.slice(0, leftCount), hasMore: true };
 }
 
@@ -178,6 +181,7 @@ export async function answerCounts(
   exchange.sawVersion(version, request.range);
   const { query } = request;
   if ((query.group ?? query.totals) !== undefined) {
+    warnOfObjectFields(exchange, request, found);
     return await answerTotals(exchange, query, found);
   }
   return exchange.answerObject({ count, versionstamp: versionstampText(version) });
@@ -314,7 +318,7 @@ export class QueryPieces implements Pieces {
     if (isOrdered) await checkWhole(this.#exchange, this.#request, found);
     const isTooMany = Math.min(matchedCount, this.#leftCount) > orderedCountMax;
     if (isOrdered && isTooMany && !isOrderGiven(found)) {
-      throw await tooManyOrdered(this.#exchange, this.#request);
+      throw await tooManyOrdered(this.#exchange, this.#request, orderedCountMax);
     }
     if (hasMore && entries.length === 0 && reached === undefined) {
       // An index without the order of keys has to be read to its end. If that is too far, a scan goes on.
@@ -446,12 +450,16 @@ async function checkWhole(
   }
 }
 
-async function tooManyOrdered(exchange: Exchange, request: QueryRequest): Promise<RequestError> {
+async function tooManyOrdered(
+  exchange: Exchange,
+  request: QueryRequest,
+  limit: number,
+): Promise<RequestError> {
   const catalog = await catalogOf(exchange);
-  const reason = `sorting without an index returns at most ${orderedCountMax} results`;
+  const reason = `sorting without an index returns at most ${limit} results`;
   return tooLarge(reason + rebuildNote(request, catalog), {
     parameter: "order",
-    limit: orderedCountMax,
+    limit,
     ...advisedIndexOf(request, catalog),
     advice: indexAdvice(request, catalog) ??
       "Set a limit, or continue with a condition on the first sort field",

@@ -14,10 +14,13 @@ const entryBytes = 128;
 const roundBytes = 1_048_576;
 const budgetSpent = "The budget for advice is spent";
 
-/** Looks for one entry in the range of a query, at its version. Rejects once the budget is spent. */
+/**
+ * Looks for one entry in the range of a query, at its version; with `isSample`, counts all that it examines.
+ * Rejects once the budget is spent.
+ */
 export type Probe = (
   query: Query,
-  options: Pick<QueryOptions, "index" | "examinedCountMax">,
+  options: Pick<QueryOptions, "index" | "examinedCountMax" | "isSample">,
 ) => Promise<QueryResult>;
 
 /** Calls `advise` in the step after the handler. */
@@ -43,7 +46,8 @@ export function adviseByProbes(
         freshness,
         deadlineMs,
         reverse,
-        limit: 1,
+        limit: options.isSample ? 0 : 1,
+        isSample: options.isSample,
         keysOnly: true,
         sizeBytesMax: Math.min(roundBytes, exchange.resources.pageSizeBytesMax),
         onStep: memory.need,

@@ -166,7 +166,7 @@ Deno.test("an order that an index gives has any number of results", async () => 
   const { cursor } = await ask("order=-m&limit=10000&keys_only");
   const { entries } = await ask(`cursor=${cursor}`);
   deepEqual(entries.map(({ key }: { key: string }) => key), ["c/19996", "c/19999"]);
-  equal((await ask(`cursor=${cursor}&index=none`)).code, "query_too_large");
+  equal((await ask(`cursor=${cursor}&index=none&limit=1000`)).code, "query_too_large");
   equal((await stream("order=-m&keys_only")).at(-1), "c/19999");
   equal((await ask("explain&order=-m&limit=5")).examined, 6);
 });

@@ -83,12 +83,43 @@ Deno.test("a page, a count and groups examine a bounded number of entries, and a
 Deno.test("an order gives 10,000 results of any number of matches, and groups are as many", async () => {
   const h = await filled(numbers(10_001));
   const first = await ask(h, "order=-n&limit=9999&keys_only");
-  const second = await ask(h, `cursor=${first.cursor}`);
+  const second = await ask(h, `cursor=${first.cursor}&limit=1000`);
   deepEqual([first.entries[0].key, second.entries.length], ["k10000", 1]);
   equal((await tooLarge(h, `cursor=${second.cursor}`)).parameter, "order");
   equal((await tooLarge(h, "order=n", stream)).limit, 10_000);
   equal((await tooLarge(h, "group=n")).parameter, "group");
   equal((await ask(h, "group=n&where=n>0")).groups.length, 10_000);
+});
+
+Deno.test("an order gives ten pages if they have more than 10,000 results", async () => {
+  const h = await filled(numbers(10_012));
+  let page = await ask(h, "order=-n&limit=1001&keys_only");
+  const keys = [];
+  for (let pageCount = 1; pageCount <= 10; pageCount++) {
+    if (pageCount > 1) page = await ask(h, `cursor=${page.cursor}`);
+    keys.push(...page.entries.map(({ key }: { key: string }) => Number(key.slice(1))));
+  }
+  deepEqual(keys, Array.from({ length: 10_010 }, (_, at) => 10_011 - at));
+  equal((await tooLarge(h, `cursor=${page.cursor}`)).limit, 10_010);
+});
+
+Deno.test("a group or total over objects gets a warning, and one over missing fields none", async () => {
+  const h = await filled([{ a: 1, b: 1, list: [{}] }, { a: { x: 1 }, box: { x: 1 } }, { b: null }]);
+  const expected = {
+    "group=a": ["a"],
+    "group=box": ["box"],
+    "group=.": ["."],
+    "group=b,list": ["list"],
+    "sum=box,b&max=box": ["box"],
+    "group=b": [],
+    "group=a.x&sum=b": [],
+    "group=/1": [],
+  };
+  for (const [query, fields] of Object.entries(expected)) {
+    const warning = (await h.send("GET", `/v1/kv?${query}`)).headers.get("ankylo-warning") ?? "";
+    const named = warning.matchAll(/object_field: the field (\S+)/g).map(([, field]) => field);
+    deepEqual([...named], fields, query);
+  }
 });
 
 Deno.test("a stream goes on over pieces without a match", async () => {
