@@ -50,6 +50,8 @@ export class RequestUsage {
   examinedCount = 0;
   /** Of the request and response bodies, before compression. */
   sizeBytes = 0;
+  /** The cost of all scans of the request, for its token's rate limit. `reset` keeps it. */
+  scanCost = 0;
   /** Time spent in range reads. */
   readMs = 0;
   /** The sampler's decision about the first key or range. */
@@ -86,14 +88,12 @@ export class RequestUsage {
 
   scanned(count: number, examinedBytes = 0): void {
     this.examinedCount += count;
-    this.#cost += count + Math.round(examinedBytes * costs.examinedByte);
-    this.onLateWork?.();
+    this.#addScan(count + Math.round(examinedBytes * costs.examinedByte));
   }
 
   /** Charges for a read that has failed midway, and so reports no count. */
   interrupted(stepCount: number): void {
-    this.#cost += stepCount * costs.interruptedStep;
-    this.onLateWork?.();
+    this.#addScan(stepCount * costs.interruptedStep);
   }
 
   /** Counts a chunk of a streamed response. */
@@ -109,5 +109,11 @@ export class RequestUsage {
     this.readMs = 0;
     this.#cost = 0;
     this.wasteful = undefined;
+  }
+
+  #addScan(cost: number): void {
+    this.#cost += cost;
+    this.scanCost += cost;
+    this.onLateWork?.();
   }
 }

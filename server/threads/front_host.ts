@@ -11,13 +11,13 @@ import {
   type AccessState,
   type AdminCommand,
   type ClusterAdmin,
-  ratesOf,
   type Standings,
   type TimeScale,
 } from "../node/mod.ts";
 import { type Logger, withTimeLimit } from "../../storage/env/mod.ts";
 import type { Audit } from "../requests/pipeline/audit.ts";
 import type { QuotaUse } from "../requests/access/quotas.ts";
+import { bucketsOf } from "../requests/access/rates.ts";
 import type { AppConfig } from "../requests/context/context.ts";
 import type { Handler } from "../requests/exchange/page_access.ts";
 import type { FrontsView, RequestServer } from "../requests/pipeline/request_server.ts";
@@ -191,7 +191,7 @@ export class FrontHost implements FrontsView {
     const { tokens: made, endedTokens, isClosed } = cluster.access;
     const given = this.#given;
     if (made !== this.#told.made || given !== this.#told.given) {
-      const ids = made.flatMap((token) => [token.tenant, ...ratesOf(token).map(([id]) => id)]);
+      const ids = made.flatMap((token) => [token.tenant, ...bucketsOf(token).map(([id]) => id)]);
       commons.name(new Set(["", ...given.map(({ name }) => name), ...ids]));
     }
     const state: NodeState = {

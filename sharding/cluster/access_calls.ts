@@ -53,7 +53,7 @@ export async function changeAccess(
     return { isDone: false, code: "member_missing", reason: `${missing} is unreachable` };
   }
   const outcome = await proposeMeta(parts, { kind: "access", change }, options);
-  if (!outcome.isDone || !isOfSecrets(change)) return outcome;
+  if (!outcome.isDone || !(isOfSecrets(change) || change.step === "limit")) return outcome;
   await awaitMembers(parts, { ...options, waitMsMax: isFirst ? Infinity : spreadMsMax });
   return outcome;
 }

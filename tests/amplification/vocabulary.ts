@@ -86,6 +86,8 @@ export const vocabulary: Readonly<Record<string, Word>> = {
   "revokeLease id": lease,
   "getJob id": ({ known }) => known.job,
   "rotateToken id": ({ known }) => known.token,
+  "setTokenLimit id": ({ known }) => known.token,
+  "removeTokenLimit id": ({ known }) => known.token,
   "revokeToken id": ({ known }) => known.token,
   "createToken name": () => crypto.randomUUID(),
   "rights prefix": ({ dataset, position }) => `${dataset.prefix}${position}/`,

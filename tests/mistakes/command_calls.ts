@@ -146,6 +146,7 @@ const lines: readonly (string | CommandCall)[] = [
   "token list",
   "token whoami",
   "token rotate shop",
+  "token limit shop --requests-per-second 100",
   "token revoke shop",
   "audit verify",
   "retention set a/ 1h",

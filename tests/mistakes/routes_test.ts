@@ -73,7 +73,7 @@ const statePaths: Readonly<Record<string, readonly string[]>> = {
   "/v1/admin/retention": ["rules", "prefix", "retention", "versions"],
   "/v1/admin/quotas": ["quotas", "prefix", "bytes"],
   "/v1/admin/conflicts": ["policies", "prefix", "policy", "keep"],
-  "/v1/admin/tokens": ["tokens", "id", "name", "expiresAt"],
+  "/v1/admin/tokens": ["tokens", "id", "name", "expiresAt", "requestsPerSecond"],
   "/v1/admin/links": ["links", "name"],
   "/v1/admin/restore-points": ["points", "name"],
   "/v1/admin/backup-policy": ["values", "keepMs", "keepFullCount", "full"],

@@ -11,6 +11,20 @@ const issuedToken = {
   expiresAt: "2027-01-26T11:43:10.807234Z",
 };
 
+const listedToken = {
+  id: "aceb41ecc33bd91a",
+  name: "app",
+  source: "made",
+  rights: [{ prefix: "city/", can: "write" }],
+  tenant: "aceb41ecc33bd91a",
+  expiresAt: "2027-01-26T11:43:10.807234Z",
+  requestsPerSecond: null,
+  createdBy: "token",
+  createdAt: "2026-12-27T11:43:10.807234Z",
+  lastUsedAt: null,
+  oldSecretUntil: null,
+};
+
 export const accessExamples: Examples = {
   createToken: {
     url: "/v1/admin/tokens",
@@ -19,27 +33,19 @@ export const accessExamples: Examples = {
   },
   listTokens: {
     url: "/v1/admin/tokens",
-    response: {
-      tokens: [{
-        id: "aceb41ecc33bd91a",
-        name: "app",
-        source: "made",
-        rights: [{ prefix: "city/", can: "write" }],
-        tenant: "aceb41ecc33bd91a",
-        expiresAt: "2027-01-26T11:43:10.807234Z",
-        requestsPerSecond: null,
-        createdBy: "token",
-        createdAt: "2026-12-27T11:43:10.807234Z",
-        lastUsedAt: null,
-        oldSecretUntil: null,
-      }],
-    },
+    response: { tokens: [listedToken] },
   },
   rotateToken: {
     url: "/v1/admin/tokens/aceb41ecc33bd91a/rotate",
     body: { keepOld: "1h" },
     response: issuedToken,
   },
+  setTokenLimit: {
+    url: "/v1/admin/tokens/aceb41ecc33bd91a/limit",
+    body: { requestsPerSecond: 100 },
+    response: { ...listedToken, requestsPerSecond: 100 },
+  },
+  removeTokenLimit: { url: "/v1/admin/tokens/aceb41ecc33bd91a/limit", response: listedToken },
   revokeToken: {
     url: "/v1/admin/tokens/aceb41ecc33bd91a",
     response: { revoked: ["aceb41ecc33bd91a"] },

@@ -17,6 +17,7 @@ import {
   type MetaCommand,
   nothingImported,
   type RetiredToken,
+  type TokenLimit,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { archivedSettings } from "../policy/inheritance.ts";
@@ -160,14 +161,34 @@ export class ConfigurationImport {
     if (tokenVersion < imported.tokenVersion) return;
     const removedIds = Object.keys(imported.digests).filter(archived.hasEnded);
     const changed = archived.tokens.filter(({ id, digest }) => imported.digests[id] !== digest);
-    const isSame = removedIds.length + changed.length === 0 &&
+    const limits = this.#newerLimits(archived);
+    const isSame = removedIds.length + changed.length + (limits?.length ?? 0) === 0 &&
       JSON.stringify([settings, quotas]) === JSON.stringify([imported.settings, imported.quotas]);
     if (isSame) return;
     const batches = batchesOf(changed, batchLengthMax + 1, (token) => JSON.stringify(token).length);
     for (const tokens of changed.length === 0 ? [[]] : batches) {
-      const configuration = { version, tokenVersion, settings, quotas, tokens, removedIds };
+      const configuration = { version, tokenVersion, settings, quotas, tokens, removedIds, limits };
       await this.#commit({ kind: "import", configuration });
     }
+  }
+
+  /** Returns the rate limits that were changed later than this cluster's; undefined if it cannot import any yet. */
+  #newerLimits({ tokens }: ArchivedConfiguration): TokenLimit[] | undefined {
+    const { config } = this.#node;
+    if (clusterVersion(config) < 20) return undefined;
+    const ownTimes = new Map(
+      config.machine.state.access?.tokens.map((
+        { id, limitedAtMicros = 0 },
+      ) => [id, limitedAtMicros]),
+    );
+    return tokens.filter(({ id, limitedAtMicros = 0 }) =>
+      limitedAtMicros > (ownTimes.get(id) ?? Infinity)
+    )
+      .map(({ id, requestsPerSecond, limitedAtMicros }) => ({
+        id,
+        requestsPerSecond,
+        limitedAtMicros,
+      }));
   }
 
   #commit(command: MetaCommand): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * `ankylo token`: makes, lists, rotates and revokes access tokens, and tells whose token one has.
+ * `ankylo token`: makes, lists, rotates, limits and revokes access tokens, and tells whose token one has.
  *
  * A secret is the only thing on stdout, so that a script can take it.
  *
@@ -38,6 +38,11 @@ type CreateOptions = ServerVerbOptions & Partial<Record<keyof typeof levels, str
   readonly requestsPerSecond?: number;
   readonly keyBase64?: boolean;
 };
+
+interface LimitOptions extends ServerVerbOptions {
+  readonly requestsPerSecond?: number;
+  readonly remove?: boolean;
+}
 
 interface RevokeOptions extends ServerVerbOptions {
   readonly cascade?: boolean;
@@ -110,6 +115,20 @@ export function defineToken(command: Command, io: CliIo): void {
       await printSecret(io, answer, options);
     });
   verb(
+    "limit",
+    "set, change or remove a token's rate limit, without interrupting its clients",
+    "token limit shop --requests-per-second 100",
+    "token limit shop --remove",
+  )
+    .argument("<token-name>", "name or id of the token")
+    .option(
+      "--requests-per-second <count>",
+      "operations per second on each node; a scan counts one for every 1,000 entries",
+      wholeNumber(1),
+    )
+    .addOption(new Option("--remove", "remove the limit").conflicts("requestsPerSecond"))
+    .action((named: string, options: LimitOptions) => runLimit(io, named, options));
+  verb(
     "revoke",
     "revoke a token, even an expired one, and close its open streams",
     "token revoke shop --cascade",
@@ -155,6 +174,26 @@ async function runCreate(io: CliIo, name: string, options: CreateOptions): Promi
   }
   const json = { name, rights, ttl: options.ttl, requestsPerSecond: options.requestsPerSecond };
   await printSecret(io, await clientOf(io, options).json(route, { method: "POST", json }), options);
+}
+
+async function runLimit(io: CliIo, named: string, options: LimitOptions): Promise<void> {
+  const { requestsPerSecond, remove } = options;
+  if (requestsPerSecond === undefined && remove !== true) {
+    throw usageError("Specify --requests-per-second or --remove");
+  }
+  const client = clientOf(io, options);
+  const path = `${await pathOf(client, named)}/limit` as const;
+  const token = remove === true
+    ? await client.json<Token>(path, { method: "DELETE" })
+    : await client.json<Token>(path, { method: "PUT", json: { requestsPerSecond } });
+  if (options.output === "json") return await printJson(io, token);
+  const own = remove === true
+    ? "has no rate limit of its own"
+    : `is limited to ${requestsPerSecond} operations per second on each node`;
+  const shared = token.issuerRequestsPerSecond === undefined
+    ? ""
+    : `; it shares an issuer's limit of ${token.issuerRequestsPerSecond}`;
+  await io.write(`${token.name} ${own}${shared}\n`);
 }
 
 /** Returns the path of a token. An id counts before a name, which its maker has chosen, and a valid token before an expired one. */

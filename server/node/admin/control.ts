@@ -302,6 +302,10 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
       const older = settingsBelowVersion20(command);
       return "isDone" in older ? Promise.resolve(older) : this.#runAtLeader(older, options);
     }
+    if (command.kind === "access" && command.change.step === "limit" && parts.mark.version < 20) {
+      const reason = "A rate limit cannot be changed before the upgrade is finalized";
+      return Promise.resolve({ isDone: false, code: "upgrading", reason });
+    }
     if (command.kind !== "remove") return this.#runAtLeader(command, options);
     return followRemoval(
       {

@@ -17,7 +17,7 @@
  * @module
  */
 import { hash, randomBytes } from "node:crypto";
-import type { MadeToken } from "../../node/mod.ts";
+import { type MadeToken, ratesOf } from "../../node/mod.ts";
 import type { Timer } from "../../../storage/env/mod.ts";
 import type { WorkerContext } from "../context/context.ts";
 import { RequestError } from "../../formats/errors.ts";
@@ -224,7 +224,7 @@ export class Authenticator {
     const { access } = cluster;
     const nowMicros = cluster.nowMicros();
     const isChanged = access !== this.#access &&
-      (this.#access === undefined || !haveSameSecrets(access, this.#access));
+      (this.#access === undefined || !haveSameTerms(access, this.#access));
     this.#access = access;
     if (isChanged || nowMicros >= this.#nextEndMicros) {
       this.#renewMade(access.tokens, nowMicros);
@@ -367,6 +367,7 @@ export class Authenticator {
       if (endsAtMicros <= nowMicros) return;
       const { id, tenant, rights } = made;
       const caller = before.get(digest) ?? holder({ id, tenant, rights: new Rights(rights), made });
+      caller.made = made;
       caller.endsAtMicros = endsAtMicros;
       caller.digest = digest;
       caller.noteAtMs = endsAtMicros === Infinity ? Infinity : -Infinity;
@@ -414,14 +415,17 @@ function tokenIn(authorization: string | null): string | undefined {
   return bearer.exec(authorization)?.[1];
 }
 
-/** Nothing else of a token changes but its last use. */
-function haveSameSecrets(left: KnownTokens, right: KnownTokens): boolean {
+/** Compares secrets and rate limits. Nothing else of a token changes but its last use. */
+function haveSameTerms(left: KnownTokens, right: KnownTokens): boolean {
   const expiredCount = ({ endedTokens = [] }: KnownTokens): number =>
     endedTokens.filter(({ expired }) => expired !== undefined).length;
   return left.endedTokens?.at(-1)?.id === right.endedTokens?.at(-1)?.id &&
     expiredCount(left) === expiredCount(right) &&
     left.tokens.length === right.tokens.length &&
-    left.tokens.every(({ digest }, place) => digest === right.tokens[place].digest);
+    left.tokens.every((token, place) =>
+      token.digest === right.tokens[place].digest &&
+      String(ratesOf(token)) === String(ratesOf(right.tokens[place]))
+    );
 }
 
 /** Also `db.` alone, as from a script whose variable was empty: it opens nothing. */

@@ -4,7 +4,8 @@
  * A bucket holds the operations of one second. A request with more than that needs a full bucket, and leaves a debt.
  * A token also takes from the buckets of its makers up to its tenant.
  *
- * A bucket is one number: the time at which it is full again. So a full one needs no entry.
+ * A bucket is one number: the time at which it is full again. So a full one needs no entry. Each limit of a token has
+ * its own bucket, because a debt at the previous rate would delay the effect of a higher one.
  *
  * Source: the generic cell rate algorithm (ITU-T I.371).
  *
@@ -21,11 +22,29 @@ const burstMs = 1_000;
 const roundingMs = 0.001;
 const sweepCountMin = 1_024;
 
+type TokenBuckets = readonly (readonly [name: string, perSecond: number])[];
+
+const knownBuckets = new WeakMap<MadeToken, TokenBuckets>();
+
+/** Tells whether a rate limit binds a token. */
+export function isLimited(token: MadeToken | undefined): token is MadeToken {
+  return (token?.requestsPerSecond ?? token?.makerRates) !== undefined;
+}
+
+/** Returns the buckets from which a token takes. */
+export function bucketsOf(token: MadeToken): TokenBuckets {
+  return knownBuckets.getOrInsertComputed(token, namedBuckets);
+}
+
+function namedBuckets(token: MadeToken): TokenBuckets {
+  return ratesOf(token).map(([id, perSecond]) => [`${id} ${perSecond}`, perSecond]);
+}
+
 /** The buckets of one node. */
 export class Rates {
   readonly #counts: RequestCounts | undefined;
   readonly #clock: Pick<Clock, "monotonicMs">;
-  /** By the ids of tokens. */
+  /** By the names of buckets. */
   readonly #fullAtMs = new Map<string, number>();
   readonly #shared: Buckets | undefined;
   #sweepCount = sweepCountMin;
@@ -43,7 +62,7 @@ export class Rates {
    * @throws {RequestError} `overloaded` with `limit` and `retryAfter`.
    */
   take(token: MadeToken, { count = 1, takenCount = 0 } = {}): void {
-    const rates = ratesOf(token);
+    const rates = bucketsOf(token);
     const nowMs = this.#clock.monotonicMs();
     let waitMs = roundingMs;
     let limit: number | undefined;
@@ -69,7 +88,7 @@ export class Rates {
 
   /** Takes operations from all buckets of a token, even if that leaves a debt. */
   charge(token: MadeToken, count: number, nowMs = this.#clock.monotonicMs()): void {
-    for (const [id, perSecond] of ratesOf(token)) {
+    for (const [id, perSecond] of bucketsOf(token)) {
       const takenMs = count * burstMs / perSecond;
       const fullAtMs = nowMs + this.#fillMs(id, nowMs) + takenMs;
       if (this.#shared?.set(id, fullAtMs) !== true) this.#fullAtMs.set(id, fullAtMs);
@@ -77,6 +96,12 @@ export class Rates {
     if (this.#fullAtMs.size < this.#sweepCount) return;
     for (const [id, atMs] of this.#fullAtMs) if (atMs <= nowMs) this.#fullAtMs.delete(id);
     this.#sweepCount = Math.max(sweepCountMin, 2 * this.#fullAtMs.size);
+  }
+
+  /** Tells whether a token has taken more than one of its buckets holds. */
+  isInDebt(token: MadeToken): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    return bucketsOf(token).some(([id]) => this.#fillMs(id, nowMs) > burstMs + roundingMs);
   }
 
   /** Returns the time until a bucket is full. */

@@ -25,7 +25,7 @@ const threadLength = supplyCount * cellCount;
 const endedCount = 256;
 const headSizeBytes = 128 + 8 * endedCount;
 
-/** Buckets that several threads share, by the ids of tokens. */
+/** Buckets that several threads share, by their names. */
 export interface Buckets {
   get(id: string): number | undefined;
   /** @returns `false` if it has no place for this one. */

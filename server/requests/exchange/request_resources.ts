@@ -6,7 +6,7 @@
  */
 import { Reservation, type Shares } from "../../../storage/env/mod.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
-import type { Rates } from "../access/rates.ts";
+import { isLimited, type Rates } from "../access/rates.ts";
 import {
   type Applicant,
   type Slot,
@@ -85,6 +85,15 @@ const uploadGrowth = 4;
 /** Memory of a stream of large values whose client is slow. */
 const largeStreamBytes = 3 * 1_048_576;
 
+/** A scan of this cost, which is about its number of entries, counts as one operation against a rate limit. */
+const scanCostPerOperation = 1_000;
+
+/**
+ * What a request counts against its token's rate limit on this node. The node that the client has called counts its
+ * operations, and the node that runs it counts its scans, whose size only that node knows.
+ */
+export type RateCounting = "all" | "scans" | "nothing";
+
 /** The resources of one request. `release` must follow once it has been answered. */
 export class RequestResources implements Applicant, BodyOwner {
   readonly request: Request;
@@ -95,8 +104,6 @@ export class RequestResources implements Applicant, BodyOwner {
   bodyKind: BodyKind | undefined;
   /** Set for a `POST` that changes nothing. */
   isPostedRead = false;
-  /** Set if the token has a rate, and the client has called this node. */
-  hasRate = false;
   /** `startedAtMs`, until `serve` clears it at the first wait. It saves a put one reading of the clock. */
   arrivalMs: number | undefined;
   /** Time that it has only waited for a change. */
@@ -119,6 +126,7 @@ export class RequestResources implements Applicant, BodyOwner {
   #arrivedBytes = 0;
   /** Operations that were taken from the buckets of the token. */
   #takenCount = 0;
+  #counting: RateCounting = "nothing";
 
   constructor(pools: ResourcePools, user: ResourceUser) {
     this.#pools = pools;
@@ -197,10 +205,25 @@ export class RequestResources implements Applicant, BodyOwner {
     return this.#user.header(name);
   }
 
+  /** True if the token has a rate limit now, and the client has called this node. */
+  get hasRate(): boolean {
+    return this.#counting === "all" && isLimited(this.caller.made);
+  }
+
+  /** True while a stream must pause, because its token has scanned more than its rate limit allows. */
+  get isOverRate(): boolean {
+    const { made } = this.caller;
+    return this.#counting !== "nothing" && isLimited(made) && this.#pools.rates.isInDebt(made);
+  }
+
   /** Counts one operation against the token's rate, and takes a place. @throws {RequestError} `overloaded`. */
-  enter(hasRate: boolean): void {
-    this.hasRate = hasRate;
-    this.countOperations(1);
+  enter(counting: RateCounting): void {
+    this.#counting = counting;
+    if (counting === "all") this.countOperations(1);
+    else if (counting === "scans" && isLimited(this.caller.made)) {
+      this.#pools.rates.take(this.caller.made, { count: 0 });
+    }
+    this.#takenCount = 1;
     this.#pools.places.take(this.caller.tenant);
     this.#hasPlace = true;
   }
@@ -208,6 +231,7 @@ export class RequestResources implements Applicant, BodyOwner {
   /** Returns the memory, the place and the admission slot. */
   release(status: number, nowMs: number): void {
     if (this.#outlastsResponse) return;
+    if (this.#user.usage.scanCost > scanCostPerOperation) this.#chargeScans();
     this.#memory?.[Symbol.dispose]();
     this.#leave(status, nowMs);
   }
@@ -375,7 +399,7 @@ export class RequestResources implements Applicant, BodyOwner {
 
   /** Produces one chunk of a streamed response under admission control. */
   admitChunk(work: () => Promise<void>): Promise<void> {
-    return this.#pools.admission.runChunk(this.caller, work);
+    return this.#pools.admission.runChunk(this.caller, work).finally(() => this.#chargeScans());
   }
 
   /** Tells the memory guard about a chunk. */
@@ -408,6 +432,15 @@ export class RequestResources implements Applicant, BodyOwner {
     if (!this.hasRate || made === undefined || count <= this.#takenCount) return;
     this.#pools.rates.charge(made, count - this.#takenCount);
     this.#takenCount = count;
+  }
+
+  /** Counts the scans so far. Those before a limit was set are free. */
+  #chargeScans(): void {
+    const { made } = this.caller;
+    const count = Math.ceil(this.#user.usage.scanCost / scanCostPerOperation) - this.#takenCount;
+    if (count <= 0) return;
+    this.#takenCount += count;
+    if (this.#counting !== "nothing" && isLimited(made)) this.#pools.rates.charge(made, count);
   }
 
   /** Most bytes of values in a page of a list. */

@@ -9,6 +9,7 @@ import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { WorkerContext } from "../context/context.ts";
 import type { Connection, Exchange } from "../exchange/exchange.ts";
 import { PageGuard } from "../exchange/page_guard.ts";
+import type { RateCounting } from "../exchange/request_resources.ts";
 import { isScopeDiscovery } from "../exchange/retry_scope.ts";
 import type { RouteDescription } from "../exchange/route.ts";
 import type { RequestCounts } from "../../telemetry/request_counts.ts";
@@ -68,7 +69,7 @@ export class EntryChecks {
       );
     }
     this.#checkAvailability(route, exchange);
-    exchange.resources.enter(isRateLimited(route, exchange));
+    exchange.resources.enter(rateCountingOf(route, exchange));
   }
 
   #checkAccess(route: RouteDescription, exchange: Exchange): void {
@@ -134,10 +135,9 @@ function isStatusRoute({ access, traits }: RouteDescription): boolean {
   return access !== undefined && traits.servedBy === "receiver" && traits.retry === "always";
 }
 
-/** A request counts against its token's rate once, on the node that the client has called. */
-function isRateLimited(route: RouteDescription, exchange: Exchange): boolean {
-  const token = exchange.caller.made;
-  return (token?.requestsPerSecond ?? token?.makerRates) !== undefined &&
-    !(exchange.request instanceof PassedRequest) && route.traits.isRateLimited &&
-    !isScopeDiscovery(route, exchange);
+/** A token may get a rate limit while its request runs, so this does not depend on the present one. */
+function rateCountingOf(route: RouteDescription, exchange: Exchange): RateCounting {
+  if (exchange.caller.made === undefined || !route.traits.isRateLimited) return "nothing";
+  if (isScopeDiscovery(route, exchange)) return "nothing";
+  return exchange.request instanceof PassedRequest ? "scans" : "all";
 }

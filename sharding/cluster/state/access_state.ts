@@ -7,8 +7,8 @@
  *
  *  1. No secret is in it, only digests.
  *  2. Two tokens never share an id or a name.
- *  3. A token that is revoked or has expired makes and rotates no other.
- *  4. A change of tokens that comes again, also after later ones, brings no secret back. So it may be repeated.
+ *  3. A token that is revoked or has expired makes, rotates and limits no other.
+ *  4. A change of secrets that comes again, also after later ones, brings no secret back. So it may be repeated.
  *
  * @module
  */
@@ -44,11 +44,16 @@ export interface MadeToken {
   /** When a rotation last extended its expiry time. */
   readonly renewedAtMicros?: number;
   readonly requestsPerSecond?: number;
+  /** When `requestsPerSecond` was last set or removed in place. From protocol 20. */
+  readonly limitedAtMicros?: number;
   /** The rates of its makers up to its tenant, by their ids. They bind it also once those are gone. */
   readonly makerRates?: readonly (readonly [id: string, perSecond: number])[];
   /** The beginning of the last hour in which it was used. */
   readonly usedAtMicros?: number;
 }
+
+/** The rate limit of a token, and the time of its last change. */
+export type TokenLimit = Pick<MadeToken, "id" | "requestsPerSecond" | "limitedAtMicros">;
 
 /** A token that was revoked or has expired. */
 export interface EndedToken extends Pick<MadeToken, "id" | "name" | "makers"> {
@@ -113,6 +118,14 @@ export type AccessChange =
     readonly by?: string;
   }
   | { readonly step: "revoke"; readonly id: string; readonly withMade: boolean }
+  /** Without a rate it removes the limit. From protocol 20. */
+  | {
+    readonly step: "limit";
+    readonly id: string;
+    readonly requestsPerSecond?: number;
+    /** As for a rotation. */
+    readonly by?: string;
+  }
   | { readonly step: "use"; readonly ids: readonly string[]; readonly atMicros: number }
   /** Without a size it removes the quota. */
   | { readonly step: "quota"; readonly prefix: string; readonly sizeBytesMax?: number }
@@ -261,8 +274,13 @@ function changedTokens(
   if (change.step === "revoke") return tokens.filter((token) => !isRevokedBy(token, change));
   const known = tokens.find(({ id }) => id === change.id);
   if (known === undefined) return { code: "unknown_token", reason: "There is no such token" };
-  if (known.digest === change.digest) return tokens;
+  if (change.step === "rotate" && known.digest === change.digest) return tokens;
   if (change.by !== undefined && !tokens.some(({ id }) => id === change.by)) return makerGone;
+  if (change.step === "limit") {
+    // The previous change may come from a cluster whose clock is ahead.
+    const limitedAtMicros = Math.max(atMicros, (known.limitedAtMicros ?? 0) + 1);
+    return withLimit(tokens, { ...change, limitedAtMicros });
+  }
   if (known.digest !== change.from) {
     return { code: "changing", reason: "The token was rotated concurrently" };
   }
@@ -277,6 +295,22 @@ function changedTokens(
     old: change.keepOldMicros > 0 ? old : undefined,
   };
   return tokens.map((token) => token === known ? rotated : token);
+}
+
+/** Gives a token a rate limit, which also binds its descendants within its tenant. A later limit stays. */
+export function withLimit(
+  tokens: readonly MadeToken[],
+  { id, requestsPerSecond, limitedAtMicros = 0 }: TokenLimit,
+): readonly MadeToken[] {
+  const known = tokens.find((token) => token.id === id);
+  if (known === undefined || (known.limitedAtMicros ?? 0) > limitedAtMicros) return tokens;
+  return tokens.map((token) => {
+    if (token === known) return { ...token, requestsPerSecond, limitedAtMicros };
+    if (token.tenant !== known.tenant || !token.makers.includes(id)) return token;
+    const makerRates = (token.makerRates ?? []).filter(([maker]) => maker !== id);
+    if (requestsPerSecond !== undefined) makerRates.push([id, requestsPerSecond]);
+    return { ...token, makerRates: makerRates.length === 0 ? undefined : makerRates };
+  });
 }
 
 const makerGone: AccessRefusal = {

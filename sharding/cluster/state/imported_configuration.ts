@@ -2,7 +2,7 @@
  * Merges the settings, quotas and tokens of an archived cluster into the state of a standby.
  *
  * The merge is three-way, against the previous import: whatever an operator has set, rotated or revoked on the
- * standby itself stays.
+ * standby itself stays. Of two changes of a token's rate limit, the later one stays.
  *
  * @module
  */
@@ -11,6 +11,8 @@ import {
   type AccessState,
   type MadeToken,
   type Quota,
+  type TokenLimit,
+  withLimit,
   withTokens,
 } from "./access_state.ts";
 import type { PolicyHandover } from "./archive_state.ts";
@@ -46,6 +48,8 @@ export interface ImportedConfiguration extends Omit<Configuration, "tokens"> {
 export interface ConfigurationImport
   extends Configuration, Pick<ImportedConfiguration, "version" | "tokenVersion"> {
   readonly removedIds: readonly string[];
+  /** The rate limits that were changed in place. Always present from protocol 20. */
+  readonly limits?: readonly TokenLimit[];
 }
 
 /** The state before the first import. */
@@ -81,6 +85,10 @@ export function withImport(state: MergedState, change: ConfigurationImport): Mer
     else if (index >= 0 && tokens[index].digest === digests[token.id]) tokens[index] = token;
     digests[token.id] = token.digest;
   }
+  // A rotation has replaced the whole token, and a new descendant does not know of a local limit.
+  const limits = change.limits === undefined
+    ? []
+    : [...access.tokens.filter((token) => token.limitedAtMicros !== undefined), ...change.limits];
   const sizes = merged(
     [access.quotas, imported.quotas, quotas]
       .map((list) => new Map(list.map(({ prefix, sizeBytesMax }) => [prefix, sizeBytesMax]))),
@@ -91,7 +99,7 @@ export function withImport(state: MergedState, change: ConfigurationImport): Mer
   return {
     settings: { ...nothingImported.settings, ...Object.fromEntries(values) },
     access: {
-      ...withTokens(access, tokens),
+      ...withTokens(access, limits.reduce(withLimit, tokens)),
       isClosed: access.isClosed || tokens.length > 0,
       revokedIds: [...revoked].slice(-accessLimits.tokenCount),
       quotas: sizes.map(([prefix, sizeBytesMax]) => ({ prefix, sizeBytesMax })),

@@ -21,7 +21,7 @@ const routeReasons: Reasons = {
   "It describes one node, or has a bounded result":
     /^(get(Identity|Hot|Top|Requests|Series|Events|Cluster|ShardMap|Holders|Token|Live|Ready|ReplicasReady|Leader|Primary|Replica|Home|DashboardFile|OpenApi|Docs|Statistics|AuditSeals)|locateKey|listJobs|recordUndo)$/,
   "It reads or changes one of a bounded number of rules or settings":
-    /^((list|set|remove)Polic(y|ies)|(get|remove)Retention|listQuotas|removeQuota|listIndexes|dropIndex|(set|remove)Partitions|listTokens|rotateToken|(get|create|delete)RestorePoints?|(get|change)BackupPolicy|forgetArchive|getLinks|(remove|pause|resume)Link|(get|finalize)Upgrade)$/,
+    /^((list|set|remove)Polic(y|ies)|(get|remove)Retention|listQuotas|removeQuota|listIndexes|dropIndex|(set|remove)Partitions|listTokens|rotateToken|(set|remove)TokenLimit|(get|create|delete)RestorePoints?|(get|change)BackupPolicy|forgetArchive|getLinks|(remove|pause|resume)Link|(get|finalize)Upgrade)$/,
   "A row reaches it through the CLI, Deno KV or the helpers of its program":
     /^(getJob|runClusterVerb|listLostWrites|(get|put|check|waitFor|answer)Link|(open|read|write|watch)Kv)$/,
   "It needs a failover or a lost cluster, and the parts `failover` and `switchover` time those":

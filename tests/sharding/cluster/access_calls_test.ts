@@ -32,6 +32,22 @@ test("an answered change of tokens counts on all connected nodes at once", async
   deepEqual(await cluster.statuses(body.token), [401, 401, 401, 401]);
 });
 
+test("an answered change of a rate limit counts on all connected nodes at once", async (cluster) => {
+  const [first, second] = cluster.members;
+  const { body } = await cluster.create(first, "a");
+  await cluster.sleep(3_000);
+  cluster.world.network.weather.delayMs = 20;
+  const limits = () =>
+    cluster.members.map(({ node }) => node?.cluster.access.tokens[0].requestsPerSecond);
+  const asked = { token: root, path: `${tokensPath}/${body.id}/limit` };
+  await cluster.ask(second, { ...asked, method: "PUT", json: { requestsPerSecond: 1 } });
+  deepEqual(limits(), [1, 1, 1]);
+  deepEqual(await cluster.statuses(body.token), [200, 200, 200]);
+  deepEqual(await cluster.statuses(body.token), [429, 429, 429]);
+  await cluster.ask(first, { ...asked, method: "DELETE" });
+  deepEqual(await cluster.statuses(body.token), [200, 200, 200]);
+});
+
 test("a cluster never opens: not after a kill at its first token, not on a new member", async (cluster) => {
   const { members, world: { network } } = cluster;
   const { body } = await cluster.create(members[0], "a");

@@ -162,3 +162,10 @@ Deno.test("the first token and a split need every member, even one that was seen
     match(JSON.stringify(await cluster.member().run(command)), /member_missing.*c is unreachable/);
   }
 });
+
+Deno.test("a rate limit cannot be changed while a member may return with the previous release", async () => {
+  await using cluster = await found("c");
+  await cluster.run(3_000);
+  const change = { step: "limit", id: "1", requestsPerSecond: 1 } as const;
+  match(JSON.stringify(await cluster.member().run({ kind: "access", change })), /"upgrading"/);
+});

@@ -1,5 +1,5 @@
 /**
- * `/v1/admin/tokens` and `/v1/token`: tokens that are made, rotated and revoked while the cluster runs.
+ * `/v1/admin/tokens` and `/v1/token`: tokens that are made, rotated, limited and revoked while the cluster runs.
  *
  * A secret is made here and shown once. Only its digest goes to other nodes.
  *
@@ -83,6 +83,7 @@ const createFields = {
   ttl: limitedTime(60_000, 3_650 * dayMs),
   requestsPerSecond: integer(1, 1_000_000_000),
 };
+const limitFields = { requestsPerSecond: required(createFields.requestsPerSecond) };
 const rotateFields = { keepOld: limitedTime(0, 7 * dayMs), ttl: createFields.ttl };
 
 const expiresAt = described(nullable(schemas.time), "Expiration time; null if it never expires");
@@ -106,6 +107,10 @@ const tokenSchema = objectSchema("Token", {
   tenant: described("string", "ID of the token whose fair share it uses"),
   expiresAt,
   requestsPerSecond: "integer|null",
+  "issuerRequestsPerSecond?": described(
+    "integer",
+    "The lowest limit of its issuers that binds it too",
+  ),
   "createdBy?": described("string", "ID of the issuing token"),
   "createdAt?": schemas.time,
   "lastUsedAt?": described(nullable(schemas.time), "Beginning of the last hour with a request"),
@@ -139,6 +144,8 @@ export function tokenRoutes(authenticator: Authenticator) {
     tenant: token.tenant,
     expiresAt: timeOrNull(token.expiresAtMicros),
     requestsPerSecond: token.requestsPerSecond ?? null,
+    ...token.makerRates &&
+      { issuerRequestsPerSecond: Math.min(...token.makerRates.map(([, perSecond]) => perSecond)) },
     createdBy: token.makers[0],
     createdAt: timeText(token.createdAtMicros),
     lastUsedAt: timeOrNull(authenticator.uses.lastOf(token)),
@@ -146,6 +153,15 @@ export function tokenRoutes(authenticator: Authenticator) {
       ? timeText(token.old.untilMicros)
       : null,
   });
+  const limitRoute = {
+    ...common,
+    path: `${path}/{id}/limit`,
+    // A token can exhaust its issuer's rate limit; the issuer must still restrain it.
+    traits: { ...traits.localAdmin, isRateLimited: false },
+    parameters: { id: "Token ID" },
+    answer: tokenSchema,
+    problems: [...problems, "not_found", "upgrading"],
+  } as const;
   return tagged("Security", [
     route({
       ...common,
@@ -239,7 +255,8 @@ export function tokenRoutes(authenticator: Authenticator) {
           throw forbidden("admin", "all keys to rotate a token that it did not issue");
         }
         if (ttlMs !== undefined) token = await renewed(exchange, token, ttlMs);
-        checkWithin(caller, token);
+        checkLifetime(caller, token);
+        if (!sharesRate(caller, token)) checkRate(caller, token);
         const { id, digest: from } = token;
         const { secret, digest } = newSecret(id);
         const keepOldMicros = keepOldMs * 1_000;
@@ -253,6 +270,34 @@ export function tokenRoutes(authenticator: Authenticator) {
           by: caller.made?.id,
         });
         return answerSecret(exchange, token, secret);
+      },
+    }),
+    route({
+      ...limitRoute,
+      method: "PUT",
+      operation: "setTokenLimit",
+      summary: "Set or change a token's rate limit; its secret and open streams are not affected",
+      body: { title: "TokenLimit", ...schemaOf(limitFields) },
+      async handle(exchange) {
+        checkIsAdmin(exchange.caller);
+        const { requestsPerSecond } = readFields(limitFields, (await exchange.readMessage()).value);
+        const token = await limited(exchange, requestsPerSecond);
+        return unstored(
+          exchange.answerObject(madeObject(token, exchange.context.cluster.nowMicros())),
+        );
+      },
+    }),
+    route({
+      ...limitRoute,
+      method: "DELETE",
+      operation: "removeTokenLimit",
+      summary: "Remove a token's rate limit",
+      async handle(exchange) {
+        checkIsAdmin(exchange.caller);
+        const token = await limited(exchange, undefined);
+        return unstored(
+          exchange.answerObject(madeObject(token, exchange.context.cluster.nowMicros())),
+        );
       },
     }),
     route({
@@ -314,9 +359,34 @@ async function create(
     expiresAtMicros: ttlMs === undefined ? undefined : createdAtMicros + ttlMs * 1_000,
     requestsPerSecond: asked.requestsPerSecond ?? caller.made?.requestsPerSecond,
   };
-  checkWithin(caller, token);
+  checkLifetime(caller, token);
+  checkRate(caller, token);
   await run(exchange, { step: "create", token });
   return answerSecret(exchange, token, secret);
+}
+
+/** Changes the rate limit of the token in the path, and returns the changed token. */
+async function limited(
+  exchange: MainExchange,
+  requestsPerSecond: number | undefined,
+): Promise<MadeToken> {
+  const { caller } = exchange;
+  const asked = exchange.path.slice(path.length + 1, -"/limit".length);
+  const token = tokenOfId(caller, await tokensOf(exchange), asked);
+  // A change of its own limit could undo a concurrent one by its issuer.
+  if (token.id === caller.id) {
+    throw new RequestError(
+      "forbidden",
+      "A token cannot change its own rate limit: use its issuer's",
+    );
+  }
+  if (!token.makers.includes(caller.id) && !caller.rights.isAll) {
+    throw forbidden("admin", "all keys to limit a token that it did not issue");
+  }
+  const changed = { ...token, requestsPerSecond };
+  if (!sharesRate(caller, token)) checkRate(caller, changed);
+  await run(exchange, { step: "limit", id: token.id, requestsPerSecond, by: caller.made?.id });
+  return changed;
 }
 
 /** Returns a token with a later expiry time. An earlier one could let its descendants outlive it. */
@@ -375,17 +445,26 @@ function checkIsAdmin({ rights }: Caller): void {
   if (!rights.granted.some(({ can }) => can === "admin")) throw forbidden("admin", "a prefix");
 }
 
-/** Checks that a token ends no later and runs no faster than the secret of a caller. */
-function checkWithin({ endsAtMicros = Infinity, made }: Caller, token: MadeToken): void {
-  const refusal = (field: string, found: string) =>
-    new RequestError("forbidden", `Cannot issue a token that ${found}`, { field });
-  if ((token.expiresAtMicros ?? Infinity) > endsAtMicros) {
-    throw refusal("ttl", `outlives the caller's, which expires at ${timeText(endsAtMicros)}`);
-  }
+/** Checks that a token ends no later than the secret of a caller. */
+function checkLifetime({ endsAtMicros = Infinity }: Caller, token: MadeToken): void {
+  if ((token.expiresAtMicros ?? Infinity) <= endsAtMicros) return;
+  const message = `Cannot issue a token that outlives the caller's, which expires at ${
+    timeText(endsAtMicros)
+  }`;
+  throw new RequestError("forbidden", message, { field: "ttl" });
+}
+
+/** Checks that a token runs no faster than a caller. */
+function checkRate({ made }: Caller, token: MadeToken): void {
   const rate = made?.requestsPerSecond ?? Infinity;
-  if ((token.requestsPerSecond ?? Infinity) > rate) {
-    throw refusal("requestsPerSecond", `exceeds the caller's rate limit of ${rate}`);
-  }
+  if ((token.requestsPerSecond ?? Infinity) <= rate) return;
+  const message = `A token must not exceed the caller's rate limit of ${rate}`;
+  throw new RequestError("forbidden", message, { field: "requestsPerSecond" });
+}
+
+/** Tells whether the caller's rate limit binds a token, whatever that token's own limit is. */
+function sharesRate({ id, tenant }: Caller, token: MadeToken): boolean {
+  return token.tenant === tenant && token.makers.includes(id);
 }
 
 /** Returns the living tokens, with all changes that were answered. */
@@ -465,6 +544,8 @@ async function run({ context, deadlineMs }: MainExchange, change: AccessChange):
       throw new RequestError("not_found", message);
     case "unknown_maker":
       throw tokenEnded();
+    case "upgrading":
+      throw new RequestError(reason, message);
     default:
       throw new RequestError(reason === "changing" ? reason : "refused", message, { reason });
   }

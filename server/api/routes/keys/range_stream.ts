@@ -63,6 +63,8 @@ export interface Pieces {
 export const pieceEntryCountMax = 1_000;
 /** Most bytes of a piece, though it has room for one entry. */
 export const pieceSizeBytesMax = 262_144;
+/** A stream that is over its token's rate limit looks again after this time, since the limit may change. */
+const ratePauseMs = 100;
 const encoder = new TextEncoder();
 
 /**
@@ -121,6 +123,9 @@ export async function openStream(
       async pull(controller): Promise<void> {
         // The client is not idle while it waits for the server.
         stream.endsAtMs = Infinity;
+        while (!stream.isEnded && exchange.resources.isOverRate) {
+          await context.clock.sleep(ratePauseMs);
+        }
         await chunks.admit();
         await exchange.resources.admitChunk(async () =>
           chunks.count(await stream.pull(controller))
@@ -224,6 +229,10 @@ class RangeStream implements TimeLimited {
     this.#pieces = pieces;
     this.#usage = usage;
     this.endsAtMs = context.clock.monotonicMs() + context.config.streamIdleMs;
+  }
+
+  get isEnded(): boolean {
+    return this.#isEnded;
   }
 
   onTimeout(reason: TimeoutReason): void {

@@ -270,3 +270,28 @@ Deno.test("standbys and restored directories take the naming key of the archive"
     namingKeyOf("first"),
   );
 });
+
+Deno.test("a standby and a restore take the latest rate limit of a token", async () => {
+  await using primary = await openPrimary();
+  const limit = (name: string, requestsPerSecond?: number): AccessChange => (
+    { step: "limit", id: tokenOf(name).id, requestsPerSecond }
+  );
+  const limitsOf = ({ node }: SimMember) =>
+    node.cluster.access.tokens.map(({ requestsPerSecond }) => requestsPerSecond);
+  const before = primary.state().position;
+  const standby = await openOther(primary, { delayMs: 0 });
+  await primary.until(() => limitsOf(standby).length === 3, 120_000);
+  await change(primary, limit("a", 5), limit("b", 6), limit("c", 7));
+  await primary.until(() => String(limitsOf(standby)) === "5,6,7", 30_000);
+  done(await standby.run({ kind: "access", change: limit("b", 60) }));
+  const { id, digest: from } = tokenOf("b");
+  await change(primary, limit("a"), { step: "rotate", id, from, digest: "b2", keepOldMicros: 0 });
+  await primary.until(() => digestsOf(standby.node.cluster.access).includes("b2"), 30_000);
+  deepEqual(limitsOf(standby), [undefined, 60, 7]);
+
+  const restored = await openOther(primary, {});
+  const request = { from: target, until: before, withTokens: true };
+  done(await restored.scheduler.until(standbyOf(restored).follow(request, restored.soon)));
+  await report(restored);
+  deepEqual(limitsOf(restored), [undefined, 6, 7]);
+});

@@ -1,6 +1,29 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { cli, withNode } from "../harness.ts";
 
+Deno.test("token limit sets and removes a rate limit, and both are audited", async () => {
+  await withNode(async (run, _server, folder) => {
+    const asRoot = (line: string) => run([...line.split(" "), "--token", "root"]);
+    await asRoot("token create shop --write a/");
+    match((await asRoot("token limit shop --requests-per-second 25")).stdout, /limited to 25 /);
+    match((await asRoot("token list")).stdout, /shop .* 25 /);
+    match((await asRoot("token limit shop --remove")).stdout, /shop has no rate limit/);
+    for (const line of [
+      "shop",
+      "shop --remove --requests-per-second 1",
+      "shop --requests-per-second 0",
+    ]) {
+      equal((await asRoot(`token limit ${line}`)).exitCode, 2, line);
+    }
+    match((await asRoot("token limit token --remove")).stderr, /not_found/);
+    await asRoot("audit verify");
+    const trail = Deno.readDirSync(`${folder}/data/audit`)
+      .map(({ name }) => Deno.readTextFileSync(`${folder}/data/audit/${name}`)).toArray().join("");
+    match(trail, /"setTokenLimit","about":\{"id":"\w{16}","requestsPerSecond":25\},"status":200/);
+    match(trail, /"removeTokenLimit","about":\{"id":"\w{16}"\},"status":200/);
+  }, { accessToken: "root" });
+});
+
 Deno.test("token create, list, whoami, rotate and revoke manage the tokens of a node", async () => {
   await withNode(async (run, { url }) => {
     const token = (secret: string, line: string) =>

@@ -116,6 +116,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["GET /", "GET /docs", "GET /openapi.json", "GET /metrics"],
     ...["GET /v1/token", "GET /v1/admin/tokens", "POST /v1/admin/tokens"],
     ...["POST /v1/admin/tokens/{id}/rotate", "DELETE /v1/admin/tokens/{id}"],
+    ...["PUT /v1/admin/tokens/{id}/limit", "DELETE /v1/admin/tokens/{id}/limit"],
   ],
   admin: ["GET /v1/events", "POST /v1/link"],
 };

@@ -1,10 +1,11 @@
-import { deepEqual, equal, ok, throws } from "node:assert/strict";
+import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
 import { operationCountOf } from "../../../../server/requests/exchange/route_traits.ts";
 import { PassedRequest } from "../../../../server/requests/forwarding/passed_requests.ts";
 import type { MadeToken } from "../../../../server/node/mod.ts";
 import { Forwarding } from "../forwarding/forwarding_fixture.ts";
 import { type Harness, harness, problem } from "../../../support/server/harness.ts";
 import { message, textKey } from "../../api/kv_connect/kv_client.ts";
+import { withFronts } from "../../../support/server/application.ts";
 import { grant } from "./made_tokens.ts";
 import type { RouteTraits } from "../../../../server/requests/exchange/route_traits.ts";
 import { Rates } from "../../../../server/requests/access/rates.ts";
@@ -12,6 +13,7 @@ import { Rates } from "../../../../server/requests/access/rates.ts";
 type Token = Record<string, string>;
 
 const config = { tokens: [{ name: "root", token: "r" }] };
+const root = { authorization: "Bearer r" };
 const gets = (length: number) => ({ operations: Array(length).fill({ op: "get", key: "a" }) });
 
 function token(h: Pick<Harness, "cluster">, name: string, given: Partial<MadeToken>) {
@@ -152,7 +154,6 @@ Deno.test("a router counts the operations of a large body without parsing it in 
 Deno.test("Rates counts the items that a take or a redrive moves, not its limit", async () => {
   const h = harness(config);
   const headers = await token(h, "slow", { requestsPerSecond: 10 });
-  const root = { authorization: "Bearer r" };
   const post = async (path: string) => (await h.send("POST", path, { headers })).status;
   equal(await post("/v1/queue/jobs/take?limit=500"), 204);
   equal(await post("/v1/queues/jobs/redrive"), 200);
@@ -174,4 +175,126 @@ Deno.test("Rates keeps a token's debt while it forgets the full buckets of other
   rates.charge(slow, 100);
   for (; nowMs < 10_000; nowMs++) rates.take({ ...slow, id: `other${nowMs}` });
   throws(() => rates.take(slow), { code: "overloaded" });
+});
+
+/** Sets or removes a rate limit through the API. Returns the status. */
+async function limit(
+  h: Harness,
+  id: string,
+  perSecond?: number,
+  by: Token = root,
+): Promise<number> {
+  const { status } = await h.send(perSecond ? "PUT" : "DELETE", `/v1/admin/tokens/${id}/limit`, {
+    headers: { ...by, "content-type": "application/json" },
+    body: perSecond ? JSON.stringify({ requestsPerSecond: perSecond }) : undefined,
+  });
+  return status;
+}
+
+async function storeKeys(h: Harness, count: number): Promise<void> {
+  for (let first = 0; first < count; first += 500) {
+    const operations = Array.from(
+      { length: 500 },
+      (_, index) => ({ op: "set", key: `k/${first + index}`, value: 1 }),
+    );
+    equal((await h.post("/v1/batch", { operations }, root)).status, 200);
+  }
+}
+
+for (const frontCount of [0, 2]) {
+  Deno.test(
+    `a rate limit is set, changed and removed in place, with ${frontCount} HTTP workers`,
+    withFronts(frontCount, async () => {
+      const h = harness(config);
+      const shop = await token(h, "shop", {});
+      const put = () =>
+        h.send("PUT", "/v1/kv/b", { body: "1", headers: { ...shop, "idempotency-key": "once" } });
+      const etag = (await put()).headers.get("etag");
+      const watch = (await h.send("GET", "/v1/watch?prefix=w/", { headers: shop })).body
+        ?.pipeThrough(new TextDecoderStream());
+      equal(await drain(h, shop), Infinity);
+      equal(await limit(h, "shop", 1), 200);
+      equal((await h.post("/v1/batch", gets(500), shop)).status, 200);
+      equal(await drain(h, shop), 0);
+      equal(await limit(h, "shop", 7), 200);
+      equal(await drain(h, shop), 7, "the debt at the previous rate is gone");
+      equal(await limit(h, "shop"), 200);
+      equal(await drain(h, shop), Infinity);
+      equal((await put()).headers.get("etag"), etag);
+      await h.send("PUT", "/v1/kv/w/later", { body: "1", headers: root });
+      let events = "";
+      for await (const text of watch ?? []) if ((events += text).includes("w/later")) break;
+      match(events, /w\/later/);
+    }),
+  );
+}
+
+Deno.test("a changed limit binds the descendants, and only an issuer or root may change it", async () => {
+  const h = harness(config);
+  const admin = (name: string, given: Partial<MadeToken> = {}) =>
+    grant(h.cluster, { name, ...given }, { a: "admin" });
+  const [shop, other] = [await admin("shop"), await admin("other")];
+  const till = await admin("till", { tenant: "shop", makers: ["shop", "root"] });
+  equal(await limit(h, "shop", 5), 200);
+  deepEqual([await drain(h, till), await drain(h, shop), await drain(h, other)], [5, 0, Infinity]);
+  for (const by of [shop, till, other]) equal(await limit(h, "shop", undefined, by), 403);
+  equal(await limit(h, "till", 2, other), 403);
+  equal(await limit(h, "till", 2, shop), 200, "although its own limit is exhausted");
+  h.clock.advance(1_000);
+  equal(await drain(h, till), 2);
+  equal(await limit(h, "till", 1_000, shop), 200);
+  h.clock.advance(1_000);
+  const shown = await (await h.send("GET", "/v1/token", { headers: till })).json();
+  deepEqual([shown.requestsPerSecond, shown.issuerRequestsPerSecond], [1_000, 5]);
+  equal(await drain(h, till), 4);
+  equal(await limit(h, "shop"), 200);
+  equal(await drain(h, till), Infinity);
+  equal(await limit(h, "shop", 5), 200);
+  h.clock.advance(1_000);
+  const rotated = await h.send("POST", "/v1/admin/tokens/till/rotate", { headers: shop });
+  equal(rotated.status, 200, "a lower limit does not stop it from rotating its tokens");
+  deepEqual([await limit(h, "root", 5), await limit(h, "shop", 1.5)], [404, 400]);
+});
+
+Deno.test("a scan counts by its size, on the node that runs it", async () => {
+  const h = harness(config);
+  await storeKeys(h, 5_000);
+  const headers = await token(h, "scanner", { requestsPerSecond: 2 });
+  const direct = (path: string) => h.send("GET", path, { headers });
+  const forwarded = async (path: string) =>
+    await h.server.answer(new PassedRequest(path, { headers }));
+  for (const send of [direct, forwarded]) {
+    for (const path of ["/v1/kv?prefix=k/&count_only", "/v1/kv?prefix=k/&where=a=2"]) {
+      h.clock.advance(60_000);
+      deepEqual([(await send(path)).status, (await send(path)).status], [200, 429], path);
+    }
+  }
+  h.clock.advance(60_000);
+  equal((await direct("/v1/kv?prefix=k/&limit=1000")).status, 200);
+  equal(await drain(h, headers), 1, "a page of 1,000 entries counts once");
+});
+
+Deno.test("a limit slows down a stream that is open, and its removal lets it finish", async () => {
+  const h = harness(config);
+  await storeKeys(h, 8_000);
+  const headers = { ...await token(h, "export", {}), accept: "application/x-ndjson" };
+  const { body } = await h.send("GET", "/v1/kv?prefix=k/", { headers });
+  equal(await limit(h, "export", 1), 200);
+  let lineCount = 0;
+  const reading = (async () => {
+    for await (const chunk of body ?? []) lineCount += chunk.filter((byte) => byte === 10).length;
+  })();
+  const turns = async () => {
+    for (let turn = 0; turn < 30; turn++) await new Promise((resolve) => setImmediate(resolve));
+  };
+  await turns();
+  const pausedCount = lineCount;
+  ok(pausedCount < 5_000, `${pausedCount} lines`);
+  h.clock.advance(1_000);
+  await turns();
+  equal(lineCount, pausedCount + 1_000);
+  equal(await limit(h, "export"), 200);
+  h.clock.advance(100);
+  await reading;
+  equal(lineCount, 8_000);
 });
