@@ -10,10 +10,10 @@ import { Chart } from "./chart.js";
 
 const windows = { "5m": "5 min", "1h": "1 hour" };
 
-/** Returns `{ columns, times, missing, problem, choice }`. `choice` has the buttons that select the window. */
+/** Returns `{ columns, times, missing, choice }`. `choice` has the buttons that select the window. */
 export function useSeries() {
   const [window, setWindow] = useState("5m");
-  const { value, problem } = useAnswer(
+  const { value } = useAnswer(
     `/v1/series?window=${window}`,
     window === "5m" ? 2000 : 15_000,
   );
@@ -28,7 +28,7 @@ export function useSeries() {
   const times = value?.columns.getsPerSecond.map((_, index) =>
     (Date.parse(value.start) + index * value.stepMs) / 1000
   );
-  return { columns: value?.columns, times, missing: value?.missing ?? [], problem, choice };
+  return { columns: value?.columns, times, missing: value?.missing ?? [], choice };
 }
 
 /** Returns the marks of a chart for leader elections. */

@@ -56,7 +56,7 @@ export function Activity({ isAdmin }) {
         ? htm`<${FailureChart} series=${series} marks=${leaderMarks(events, "new leader")}>
         ${series.choice}
       <//>`
-        : htm`<p class="soft" style="height: 182px">${series.problem?.message}</p>`
+        : htm`<div style="height: 182px" />`
     }
     <div class="stack load"><${Load} /></div>
     <div class=${isAdmin ? "columns" : ""}>
