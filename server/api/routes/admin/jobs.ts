@@ -10,6 +10,7 @@
  *     Each check of a link is a job of its own, because it must cover the writes before its request.
  *  2. A node remembers its last `jobCountMax` jobs, and all that run.
  *  3. An id never names two jobs, even after a restart.
+ *  4. A request that is repeated with its `Idempotency-Key` gets the same job, even if that has ended.
  *
  * @module
  */
@@ -68,6 +69,7 @@ const dependencies: Readonly<Partial<Record<JobKind, readonly JobName[]>>> = {
 };
 
 const jobCountMax = 100;
+const requestCountMax = 1_000;
 /** Time for the lists of other nodes. */
 const askMsMax = 250;
 const pathPrefix = "/v1/admin/jobs/";
@@ -104,6 +106,8 @@ export class Jobs {
   readonly #jobs = new Map<string, Job>();
   /** The work of the running jobs, by ID. */
   readonly #running = new Map<string, Work>();
+  /** The IDs of the jobs that the last requests with an `Idempotency-Key` got. */
+  readonly #requested = new Map<string, string>();
   readonly #lists: NodeQuestion<null, readonly Job[]>;
   /** Starts at the time in seconds: a node does not start a job every second. */
   #nextNumber: number;
@@ -145,7 +149,14 @@ export class Jobs {
       ["backup", "index", "analyze"].includes(kind) ? JSON.stringify(parameters) : kind;
     const running = [...this.#jobs.values()]
       .find((job) => job.state === "running" && workOf(job) === workOf(work));
-    const job = running === undefined || work.kind === "linkCheck" ? this.#start(work) : running;
+    const key = exchange.header("idempotency-key");
+    const request = JSON.stringify([exchange.caller.id, key, work.kind, work.parameters]);
+    const job = this.#jobs.get(this.#requested.get(request) ?? "") ??
+      (running === undefined || work.kind === "linkCheck" ? this.#start(work) : running);
+    if (key !== null && this.#requested.set(request, job.id).size > requestCountMax) {
+      const [oldest] = this.#requested.keys();
+      this.#requested.delete(oldest);
+    }
     const response = exchange.answerObject(job, 202);
     response.headers.append("location", pathPrefix + job.id);
     return response;

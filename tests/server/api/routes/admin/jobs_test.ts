@@ -11,6 +11,17 @@ import { harness, idleNode, problem } from "../../../../support/server/harness.t
 const first = 1_790_000_001;
 const idOf = (place: number) => `node1-${first + place - 1}`;
 
+Deno.test("a request that is repeated with its idempotency key starts no second job", async () => {
+  let runCount = 0;
+  const h = harness({}, idleNode({ check: () => Promise.resolve({ runCount: ++runCount }) }));
+  const start = async (key: string) =>
+    await (await h.send("POST", "/v1/admin/check", { headers: { "idempotency-key": key } })).json();
+  const { id } = await start("one");
+  const repeated = await start("one");
+  deepEqual([repeated.id, repeated.state, runCount], [id, "done", 1]);
+  deepEqual([(await start("two")).id, runCount], [idOf(2), 2]);
+});
+
 Deno.test("a check is a job that can be followed to its end", async () => {
   const work = Promise.withResolvers<object>();
   const check: NodeView["check"] = (onProgress) => {
