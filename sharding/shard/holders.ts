@@ -33,11 +33,14 @@ export function holdersOf(
     isHoldingBack: false,
   }));
   const wide = holders.filter(({ isNarrow }) => !isNarrow).map(({ version }) => version);
-  const oldest = Math.min(retained, ...wide, ...archives.map(({ position }) => position));
+  const wanted = Math.min(retained, ...wide, ...archives.map(({ position }) => position));
+  // Followers report their narrow pins too. Nothing else explains a watermark that has stopped at one.
+  const isAtNarrow = watermark < wanted && holders.some(({ version }) => version === watermark);
+  const oldest = isAtNarrow ? watermark : wanted;
   const all: Holder[] = [
     ...snapshots.map((holder, index) => ({
       ...holder,
-      isHoldingBack: !holders[index].isNarrow && holder.version === oldest &&
+      isHoldingBack: (isAtNarrow || !holders[index].isNarrow) && holder.version === oldest &&
         oldest < retained,
     })),
     ...archives.map(({ target, position, isLink }): Holder => ({

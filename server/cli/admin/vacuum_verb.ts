@@ -41,14 +41,17 @@ export function defineVacuum(command: Command, io: CliIo): void {
       "--report",
       "report live, dead and pinned (held) versions by level and prefix, without vacuuming",
     )
-    .option("--holders", "list the snapshot pins that retain old versions, without vacuuming")
+    .option(
+      "--holders",
+      "list the snapshot pins of all nodes that retain old versions, without vacuuming",
+    )
     .option("--release <id>", "release a snapshot pin by its ID, as shown by --holders");
   withServer(command, [
     "vacuum",
     "vacuum --prefix session/ --io-limit 16MiB",
     "vacuum --report",
     "vacuum --holders",
-    "vacuum --release 42",
+    "vacuum --release node2/42",
   ]);
   command.action((options: VacuumOptions) => runVacuum(io, options));
 }
@@ -73,8 +76,8 @@ async function runVacuum(io: CliIo, options: VacuumOptions): Promise<void> {
     const body = { ...keys, report: true };
     const found = await runJob(io, client, { path: route, name: "report", body });
     // The holders of this moment matter, not those at the start of the walk.
-    const { holders } = await client.json(holdersRoute);
-    const shown = { ...found, holders: holders as readonly HolderView[] };
+    const { holders, missingNodes } = await client.json<HoldersView>(holdersRoute);
+    const shown = { ...found, holders, missingNodes };
     return options.output === "json" ? await printJson(io, shown) : await printReport(io, shown);
   }
   const body = { ...keys, ioBytesPerSecond: ioLimit };
@@ -132,7 +135,7 @@ export function keysText({ bytesByKeyId }: Pick<NodeKeys, "bytesByKeyId">): stri
 async function showHolders(io: CliIo, options: VacuumOptions): Promise<void> {
   const answer = await clientOf(io, options).json(holdersRoute);
   if (options.output === "json") return await printJson(io, answer);
-  await printHolders(io, (answer.holders ?? []) as HolderView[]);
+  await printHolders(io, answer as HoldersView);
   await io.write(`watermark ${answer.watermark} (${answer.watermarkTime})\n`);
 }
 
@@ -160,8 +163,14 @@ export interface HolderView {
   readonly isHoldingBack?: boolean;
 }
 
+/** The holders of a cluster. */
+export interface HoldersView {
+  readonly holders?: readonly HolderView[];
+  readonly missingNodes?: readonly string[];
+}
+
 /** The report of a VACUUM. */
-export interface VacuumReportView {
+export interface VacuumReportView extends HoldersView {
   /** Versions that are not in a file yet. */
   readonly memory?: VersionFigures;
   readonly levels?: readonly (VersionFigures & { level: number; tableCount?: number })[];
@@ -170,14 +179,13 @@ export interface VacuumReportView {
   readonly bloat?: number | null;
   readonly sizeBytes?: number;
   readonly folderBytes?: number;
-  readonly holders?: readonly HolderView[];
 }
 
 const figureHead = ["live", "live size", "dead", "dead size", "held", "held size"];
 
 /** Prints a report for people. */
 export async function printReport(io: CliIo, report: VacuumReportView): Promise<void> {
-  const { prefixes = [], holders = [] } = report;
+  const { prefixes = [] } = report;
   await io.write("by level\n");
   await printTable(io, ["level", "files", ...figureHead], levelRows(report));
   await io.write("by prefix\n");
@@ -191,7 +199,7 @@ export async function printReport(io: CliIo, report: VacuumReportView): Promise<
   );
   await io.write("total\n");
   await printPairs(io, totalPairs(report));
-  await printHolders(io, holders);
+  await printHolders(io, report);
 }
 
 /** Returns a row for the memory and one for each level with files. */
@@ -219,7 +227,10 @@ function totalPairs(report: VacuumReportView): [string, string][] {
 }
 
 /** Prints the holders of old versions. Those that the watermark waits for come first. */
-export async function printHolders(io: CliIo, holders: readonly HolderView[]): Promise<void> {
+export async function printHolders(
+  io: CliIo,
+  { holders = [], missingNodes }: HoldersView,
+): Promise<void> {
   await io.write("snapshot pins\n");
   const ordered = [
     ...holders.filter(({ isHoldingBack }) => isHoldingBack === true),
@@ -238,6 +249,12 @@ export async function printHolders(io: CliIo, holders: readonly HolderView[]): P
       isHoldingBack === true ? "yes" : "",
     ]),
   );
+  if (missingNodes !== undefined) {
+    await io.write(`no response from ${missingNodes.join(", ")}: pins there are not listed\n`);
+  }
+  if (ordered.some(({ isHoldingBack, age }) => isHoldingBack && age)) {
+    await io.write("to end a pin, run `ankylo vacuum --release ID`\n");
+  }
 }
 
 /** Returns the result of a VACUUM as named values for people. */

@@ -1,12 +1,11 @@
 /**
- * Work on "this node" that each of its data threads must do: check, VACUUM, holders, health. The first thread asks
+ * Work on "this node" that each of its data threads must do: check, VACUUM, health. The first thread asks
  * all at once, and makes one answer. Questions between peers need none of this: each thread is a member.
  *
  * @module
  */
 import { joinedChecks, type NodeCheckReport } from "../../node/lifecycle.ts";
 import {
-  type Holder,
   joinedIndexChecks,
   joinedReports,
   ShardError,
@@ -64,8 +63,6 @@ const threadWork = {
   figures: ({ node, meter }: Context, _: undefined) => (
     { load: meter?.load(), statistics: node.statistics() }
   ),
-  holders: ({ database }: Context, _: undefined) => database.holders(),
-  release: ({ database }: Context, id: string) => database.releaseHolder(id),
   check: ({ node }: Context, _: undefined, tell: Tell) =>
     node.check(({ checkedBytes: doneBytes, totalBytes }) => tell({ doneBytes, totalBytes })),
   checkIndexes: ({ node }: Context, _: undefined, tell: Tell) =>
@@ -206,24 +203,6 @@ export function reportMachine(context: Context, { prefix, onProgress }: VacuumRe
   if (context.threads === undefined) return context.node.vacuumReport({ prefix, onProgress });
   return askThreads(context, "vacuumReport", { data: { prefix }, onProgress })
     .then(withShards).then(joinedReports);
-}
-
-/** Returns the holders of all threads, the oldest version first. The id of one on a further thread is `NAME/ID`. */
-export async function machineHolders(context: Context): Promise<Holder[]> {
-  const [[, own], ...others] = await askThreads(context, "holders");
-  // Retentions, archives and links are the same on all.
-  const more = others.flatMap(([thread, holders]) =>
-    holders.filter(({ ageMs }) => ageMs !== undefined)
-      .map((holder) => ({ ...holder, id: `${thread}/${holder.id}` }))
-  );
-  return [...own, ...more].sort((left, right) => left.version - right.version);
-}
-
-/** Ends a hold on any thread. @returns `false` if there is none of that id. */
-export async function releaseOnMachine({ database, threads }: Context, id: string) {
-  const [name, own = ""] = id.split("/");
-  const thread = threads?.find((thread) => thread.name === name && thread.waiting === undefined);
-  return await thread?.port.call<boolean>("release", own) ?? database.releaseHolder(id);
 }
 
 function withShards<Result>(told: ReadonlyMap<string, Result | undefined>): Result[] {

@@ -83,6 +83,19 @@ Deno.test("holdersOf() blames no snapshot under a rule, though it is as old as o
   ]);
 });
 
+Deno.test("holdersOf() blames a snapshot under a rule if the watermark has stopped at it", () => {
+  const { replica } = driven();
+  const { watermark, closedVersion, horizons, retentionMicros, archives } = replica;
+  replica.hold(
+    { kind: "stream", owner: "" },
+    { version: watermark, range: { start: "a/", end: "a0" } },
+  );
+  const follower = { watermark, horizons, retentionMicros, archives, holders: replica.holders };
+  const later = { ...follower, closedVersion: closedVersion + 9_000_000 } as typeof replica;
+  const blamed = holdersOf(later, 5).filter(({ isHoldingBack }) => isHoldingBack);
+  deepEqual(blamed.map(({ kind }) => kind), ["stream"]);
+});
+
 Deno.test("holdersOf() tells since when a snapshot is held, and from which version", () => {
   const made = driven();
   const { version } = made.replica.hold({ kind: "watch", owner: "w" });

@@ -11,12 +11,7 @@ import { RequestError } from "../../../formats/errors.ts";
 import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import { route, tagged } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
-import {
-  machineHolders,
-  releaseOnMachine,
-  reportMachine,
-  vacuumMachine,
-} from "../../../requests/context/machine.ts";
+import { reportMachine, vacuumMachine } from "../../../requests/context/machine.ts";
 import {
   boolean,
   type Field,
@@ -44,6 +39,7 @@ import {
   versionstamp,
 } from "../../../formats/schemas.ts";
 import { ageText, timeText, versionstampText } from "../../../formats/times.ts";
+import type { ClusterHolder, ClusterHolders, HolderList } from "./cluster_holders.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
 import type { LogPurge } from "./log_purge.ts";
 import { retentionObject } from "./retention.ts";
@@ -66,7 +62,8 @@ const vacuumFields = {
 const releasedSchema = objectSchema("Released", { released: { const: true } });
 
 const holderSchema = objectSchema("Holder", {
-  id: "string",
+  id: described("string", "Of a snapshot pin, MEMBER/NUMBER"),
+  "node?": described("string", "Node of a snapshot pin"),
   kind: {
     type: "string",
     enum: [
@@ -90,7 +87,14 @@ const holderSchema = objectSchema("Holder", {
 });
 
 /** Routes of VACUUM. */
-export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation, purge: LogPurge) {
+export function vacuumRoutes(
+  jobs: Jobs,
+  { rotation, purge, holders }: {
+    readonly rotation: KeyRotation;
+    readonly purge: LogPurge;
+    readonly holders: ClusterHolders;
+  },
+) {
   return tagged("Maintenance", [
     route({
       method: "POST",
@@ -107,7 +111,7 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation, purge: LogPurge)
         const { node, database } = context;
         const { value } = await exchange.readMessage({ isOptional: true });
         const fields = readFields(vacuumFields, value);
-        if (fields.release !== undefined) return release(exchange, { ...fields });
+        if (fields.release !== undefined) return release(exchange, holders, { ...fields });
         const { report, ioBytesPerSecond } = fields;
         const prefix = readPrefix(fields.prefix, fields.prefixBase64);
         const shown = prefix === undefined ? {} : prefixDetails(prefix);
@@ -136,7 +140,7 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation, purge: LogPurge)
             vacuumReportObject(
               await reportMachine(context, { prefix, onProgress }),
               database,
-              context.threads && await machineHolders(context),
+              await holders.list(),
             ),
         });
       },
@@ -146,16 +150,21 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation, purge: LogPurge)
       path: "/v1/admin/holders",
       operation: "getHolders",
       traits: traits.dataRead,
-      summary: "List the snapshot pins and rules that retain old versions, oldest first",
+      summary:
+        "List the snapshot pins of all nodes and the rules that retain old versions, oldest first",
       answer: objectSchema("Holders", {
         holders: listSchema(holderSchema),
         watermark: described(versionstamp, "Oldest readable version of keys without a rule"),
         watermarkTime: time,
+        "missingNodes?": described(
+          listSchema({ type: "string" }),
+          "Nodes that did not respond, and whose pins are not listed",
+        ),
       }),
       async handle(exchange) {
         const { context } = exchange;
         return exchange.answerObject(
-          holdersObject(context.database, await machineHolders(context)),
+          holdersObject(context.database, await holders.list(exchange.deadlineMs)),
         );
       },
     }),
@@ -176,12 +185,13 @@ export function readPrefix(
 
 async function release(
   exchange: MainExchange<TypeOf<typeof releasedSchema>>,
+  holders: ClusterHolders,
   { release: id, ...others }: Record<string, unknown>,
 ): Promise<Response> {
   const [other] = Object.keys(others);
   if (other !== undefined) throw unreadable({ field: other }, "it cannot be combined with release");
   const { database } = exchange.context;
-  if (await releaseOnMachine(exchange.context, String(id))) {
+  if (await holders.release(String(id), exchange.deadlineMs)) {
     return exchange.answerObject({ released: true });
   }
   if (!database.holders().some((holder) => holderId(holder) === id)) {
@@ -189,6 +199,8 @@ async function release(
   }
   const message = String(id).startsWith("link:")
     ? "Cannot release the position of a link: use `ankylo link remove`"
+    : String(id).startsWith("archive:")
+    ? "Cannot release the position of an archive: repair it, or use `ankylo archive forget`"
     : "Cannot release a retention: change it with `ankylo retention set`";
   throw new RequestError("invalid_request", message, { field: "release" });
 }
@@ -196,8 +208,8 @@ async function release(
 /** Returns the report of a vacuum as a JSON body shows it. */
 export function vacuumReportObject(
   report: VacuumReport,
-  database: Pick<Database, "holders" | "retention">,
-  holders: readonly Holder[] = database.holders(),
+  database: Pick<Database, "retention">,
+  holders: HolderList,
 ) {
   const { version, memory, levels, prefixes, totals, sizeBytes, bloat, folderBytes } = report;
   return {
@@ -221,21 +233,23 @@ export function vacuumReportObject(
 
 /** Returns all holders, the oldest version first, and the watermark. */
 export function holdersObject(
-  database: Pick<Database, "holders" | "retention">,
-  holders: readonly Holder[] = database.holders(),
+  database: Pick<Database, "retention">,
+  { holders, missingNodes }: HolderList,
 ) {
   const { oldestVersion } = database.retention();
   return {
     holders: holders.map(holderObject),
     watermark: versionstampText(oldestVersion),
     watermarkTime: timeText(oldestVersion),
+    ...missingNodes.length > 0 && { missingNodes },
   };
 }
 
-function holderObject(holder: Holder) {
-  const { kind, owner, version, ageMs, isHoldingBack } = holder;
+function holderObject(holder: ClusterHolder) {
+  const { node, kind, owner, version, ageMs, isHoldingBack } = holder;
   return {
     id: holderId(holder),
+    ...node !== undefined && { node },
     kind,
     // The owner of a rule is its prefix.
     owner: kind === "rule" ? keyText(owner) ?? `base64:${latin1Bytes(owner).toBase64()}` : owner,

@@ -135,10 +135,14 @@ Deno.test("printReport() takes a report that tells less", async () => {
 
 Deno.test("printHolders() puts what the watermark waits for first", async () => {
   const { io, outcome } = fakeIo();
-  await printHolders(io, [
-    { id: "retention", kind: "retention", age: null },
-    { id: "7", kind: "stream", owner: "ada", age: "200s", isHoldingBack: true },
-  ]);
+  await printHolders(io, {
+    missingNodes: ["node3"],
+    holders: [
+      { id: "retention", kind: "retention", age: null },
+      { id: "7", kind: "stream", owner: "ada", age: "200s", isHoldingBack: true },
+    ],
+  });
+  match(outcome(0).stdout, /no response from node3/);
   const [, first, second] = rowsOf(outcome(0).stdout);
   equal(first, "stream|7|ada|3m 20s|||yes");
   equal(second, "retention|retention|||||");

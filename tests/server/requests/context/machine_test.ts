@@ -54,21 +54,6 @@ Deno.test("vacuumMachine() shares the speed, and needs a shard on any thread", a
   deepEqual(found, { prefix: "a", ioBytesPerSecond: 5 });
 });
 
-Deno.test("A hold on a further thread is shown and released through the first one", async () => {
-  using one = machine();
-  one.second.database.hold({ kind: "cursor", owner: "ada" });
-  const held = async () =>
-    (await one.ask("/v1/admin/holders")).holders.filter(({ age }: { age: unknown }) =>
-      age !== null
-    );
-  const [{ id }] = await held();
-  match(id, /^node1\.2\/\d+$/);
-  deepEqual(await (await one.first.post("/v1/admin/vacuum", { release: id })).json(), {
-    released: true,
-  });
-  deepEqual(await held(), []);
-});
-
 Deno.test("Status and metrics show each data thread, and what all share only once", async () => {
   const tree = { levels: [{ sizeBytes: 20 }, { sizeBytes: 300 }], memtableBytes: 1 };
   const figures = (ledCount: number) => () => ({

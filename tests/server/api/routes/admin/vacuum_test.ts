@@ -61,6 +61,7 @@ Deno.test("a vacuum and a report are two jobs with progress", async () => {
       prefixBase64: "/w==",
     }],
   );
+  await new Promise((resolve) => setTimeout(resolve));
   const reported = await (await h.send("GET", `/v1/admin/jobs/${idOf(2)}`)).json();
   deepEqual([reported.state, reported.result.bloat], ["done", 1.5]);
   work.resolve({ droppedCount: 3 });
@@ -116,6 +117,7 @@ Deno.test("holders are shown, the oldest first, and one can be released", async 
   const held = before.holders[1];
   deepEqual(held, {
     id: held.id,
+    node: "node1",
     kind: "cursor",
     owner: "list-1",
     versionstamp: "00065bfeda3522430000",
@@ -151,7 +153,10 @@ Deno.test("vacuumReportObject() shows prefixes as text or base64, with the holde
   const figures = report.totals;
   const prefixes = ["", "a/", "\xc3\xa4/", "\xff/", "…other"]
     .map((prefix) => ({ prefix, ...figures }));
-  const shown = vacuumReportObject({ ...report, prefixes, bloat: 2 }, database);
+  const shown = vacuumReportObject({ ...report, prefixes, bloat: 2 }, database, {
+    holders: database.holders(),
+    missingNodes: [],
+  });
   deepEqual(
     shown.prefixes,
     [
@@ -187,7 +192,7 @@ Deno.test("holdersObject() shows versions as time and ages as durations", () => 
     { ...rule, ageMs: undefined },
     { ...rule, id: "rule:\xff", owner: "\xff" },
   ];
-  const shown = holdersObject({ holders: () => all, retention: () => view });
+  const shown = holdersObject({ retention: () => view }, { holders: all, missingNodes: [] });
   const rows = shown.holders as Record<string, unknown>[];
   deepEqual(rows[0], {
     id: "7",
