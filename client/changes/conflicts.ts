@@ -10,7 +10,13 @@ import { conditionHeaders, consistencyOf, pathOf, type Shown, valueOf } from "..
 type ShownSide = Shown & Pick<ConflictSide, "op" | "cluster" | "token"> & { readonly time: string };
 
 interface Page {
-  readonly conflicts: readonly { id: string; key?: string; shown: ShownSide; lost: ShownSide }[];
+  readonly conflicts: readonly {
+    id: string;
+    key?: string;
+    shown: ShownSide;
+    lost: ShownSide;
+    taken?: Shown & { op: "set" | "delete" };
+  }[];
   readonly cursor: string | null;
 }
 
@@ -25,10 +31,11 @@ export async function* conflictsOf(
     const path = pathOf("/v1/conflicts", { ...of, cursor, maxStaleness: options.maxStaleness });
     const consistency = consistencyOf(options.maxStaleness);
     const page: Page = await connection.call({ kind: "data", consistency, path, options });
-    for (const { id, key, shown, lost } of page.conflicts) {
-      if (key) {
-        yield connection.json.exact({ id, key, shown: sideOf(shown), lost: sideOf(lost) }, key);
-      }
+    for (const { id, key, shown, lost, taken } of page.conflicts) {
+      if (!key) continue;
+      const result = taken && { taken: { op: taken.op, value: valueOf(taken) } };
+      const conflict = { id, key, shown: sideOf(shown), lost: sideOf(lost), ...result };
+      yield connection.json.exact(conflict, key);
     }
     cursor = page.cursor;
   }

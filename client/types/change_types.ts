@@ -86,6 +86,8 @@ export interface Conflict {
   readonly key: string;
   readonly shown: ConflictSide;
   readonly lost: ConflictSide;
+  /** What taking the lost write stores, if that differs from it, such as a merged document. */
+  readonly taken?: { readonly op: "set" | "delete"; readonly value: unknown };
 }
 
 /** One of the two writes of a conflict. */

@@ -44,7 +44,8 @@ interface ConflictOptions extends ServerVerbOptions, KeyFormOptions {
   readonly yes?: boolean;
 }
 
-type Side = ConflictPage["conflicts"][number]["shown"];
+type Conflict = ConflictPage["conflicts"][number];
+type Effect = Conflict["shown"] | NonNullable<Conflict["taken"]>;
 
 const route = "/v1/conflicts";
 const limitDefault = 100;
@@ -56,7 +57,10 @@ export function defineConflicts(command: Command, io: CliIo): void {
   withExamples(command, ["conflicts shop/", "conflicts take ID", "conflicts policy shop/ merge"]);
   const list = command
     .command("list", { isDefault: true })
-    .description("list conflicts with their winning (shown) and losing (lost) writes")
+    .description(
+      "list conflicts with their winning (shown) and losing (lost) writes, and what `take` " +
+        "would store if that differs (taken)",
+    )
     .argument("[prefix]", "only keys with this prefix; '' for all keys")
     .option("--key-base64", prefixBase64Help)
     .option("-l, --limit <n>", "maximum number of conflicts", wholeNumber(1), limitDefault);
@@ -147,7 +151,7 @@ async function pageOf(
 async function runList(io: CliIo, options: ConflictOptions): Promise<void> {
   const client = rangeClientOf(io, options);
   const { limit: total = limitDefault } = options;
-  const conflicts: ConflictPage["conflicts"][number][] = [];
+  const conflicts: Conflict[] = [];
   let cursor: string | null | undefined;
   while (cursor !== null && conflicts.length < total) {
     const limit = Math.min(total - conflicts.length, conflictCountMax);
@@ -157,18 +161,24 @@ async function runList(io: CliIo, options: ConflictOptions): Promise<void> {
   }
   if (options.output === "json") return await printJson(io, { conflicts, cursor });
   if (conflicts.length === 0) return await io.write("no conflicts\n");
-  const cellsOf = (side: Side) => {
+  const hasExpiry = conflicts.some(({ shown, lost, taken }) =>
+    shown.expiresAt ?? lost.expiresAt ?? taken?.expiresAt
+  );
+  const cellsOf = (side: Effect) => {
+    // No other command shows a merged document before it is stored, so it is not shortened.
     const value = side.op === "set"
-      ? shownValue(side)
+      ? shownValue(side, "time" in side ? {} : { lengthMax: Infinity })
       : `(${`${side.op} ${shownValue(side)}`.trim()})`;
-    return [value, writerText(side), side.time];
+    const expiry = hasExpiry ? [side.expiresAt ?? ""] : [];
+    return [value, ...expiry, ..."time" in side ? [writerText(side), side.time] : ["", ""]];
   };
   await printTable(
     io,
-    ["key", "side", "value", "by", "time", "id"],
-    conflicts.flatMap(({ id, key, keyBase64, shown, lost }) => [
+    ["key", "side", "value", ...hasExpiry ? ["expires"] : [], "by", "time", "id"],
+    conflicts.flatMap(({ id, key, keyBase64, shown, lost, taken }) => [
       [shownKey({ key, keyBase64 }), "shown", ...cellsOf(shown), ""],
       ["", "lost", ...cellsOf(lost), id],
+      ...taken === undefined ? [] : [["", "taken", ...cellsOf(taken), ""]],
     ]),
   );
   if (cursor !== null) io.writeError("more results are available: raise --limit\n");

@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { sumBy } from "../../../storage/env/mod.ts";
 import { linkSpaces } from "../../../storage/mod.ts";
 import { type KeyRange, prefixRange } from "../model/key_codec.ts";
 import type { CursorEntry } from "../model/cursor_entries.ts";
@@ -21,7 +22,7 @@ import { countEnvelope } from "./count.ts";
 import { lostFields, takenEnvelope } from "./merge.ts";
 import { prefetchRecord, readRecord, type RecordReading } from "./record.ts";
 import type { LinkSettings } from "./settings.ts";
-import { byRank, expiryOfWrite, restOf, type View, viewOf } from "./view.ts";
+import { byRank, expiryOfWrite, isSameValue, restOf, type View, viewOf } from "./view.ts";
 import { nameText, type Write } from "./write.ts";
 
 /** Names a conflict in all clusters. */
@@ -39,6 +40,8 @@ export interface Conflict extends ConflictName {
   readonly lostAt?: number;
   /** On request, if only some of its fields have lost: a document of those. */
   readonly fields?: StoredValue;
+  /** On request, if taking the lost write stores a merged document instead of its own value: that document. */
+  readonly merged?: StoredValue;
   /** Set between shards if the values have been left out. */
   readonly isDeferred?: true;
 }
@@ -66,6 +69,8 @@ export interface ConflictQuestion {
   readonly sizeBytesMax: number;
   /** Asks for `lostAt` and `fields`. */
   readonly withDetails?: boolean;
+  /** Asks for `merged`. Release 0.6.0 ignores it. */
+  readonly withMerged?: boolean;
 }
 
 /** A page of conflicts. */
@@ -78,7 +83,7 @@ export interface ConflictPage {
 
 /** Reads a page. @throws {ShardError} `deadline_exceeded`. @throws {StorageError} */
 export async function readConflicts(
-  { range, after, limit, sizeBytesMax, withDetails }: ConflictQuestion,
+  { range, after, limit, sizeBytesMax, ...wanted }: ConflictQuestion,
   reading: Omit<WalkOptions, "range"> & Pick<RecordReading, "store"> & {
     readonly links: LinkSettings;
   },
@@ -92,7 +97,7 @@ export async function readConflicts(
   let hasMore = false;
   const prefetch = ({ key }: CursorEntry) => prefetchRecord(key.slice(marker.length), reading);
   await walkRange({ ...reading, range: markers, prefetch }, (cursor) => {
-    for (const conflict of conflictsOf(cursor.key.slice(marker.length), reading, withDetails)) {
+    for (const conflict of conflictsOf(cursor.key.slice(marker.length), reading, wanted)) {
       if (after !== undefined && byName(conflict, after) <= 0) continue;
       sizeBytes += conflictSizeOf(conflict);
       hasMore = conflicts.length === limit || (sizeBytes > sizeBytesMax && conflicts.length > 0);
@@ -105,9 +110,9 @@ export async function readConflicts(
 }
 
 /** Returns what a conflict adds to the size of a page. */
-export function conflictSizeOf({ key, shown, lost, fields }: Conflict): number {
-  return key.length + (fields?.bytes.length ?? 0) + (shown.value?.bytes.length ?? 0) +
-    (lost.value?.bytes.length ?? 0);
+export function conflictSizeOf({ key, shown, lost, fields, merged }: Conflict): number {
+  return key.length +
+    sumBy([shown.value, lost.value, fields, merged], (value) => value?.bytes.length ?? 0);
 }
 
 /** Makes one page of those of several shards. It ends where the first of them has more. */
@@ -149,7 +154,11 @@ export function takenValue(write: Write, view: View): Uint8Array | undefined {
   return withExpiry(taken, expiry.beaten.includes(write) ? expiryOfWrite(write) : expiry.at);
 }
 
-function conflictsOf(key: string, reading: RecordReading, withDetails = false): Conflict[] {
+function conflictsOf(
+  key: string,
+  reading: RecordReading,
+  { withDetails, withMerged }: Pick<ConflictQuestion, "withDetails" | "withMerged">,
+): Conflict[] {
   const record = readRecord(key, reading);
   const view = viewOf(record.writes, reading.version, reading.links);
   if (view.lost.length === 0) return [];
@@ -171,7 +180,10 @@ function conflictsOf(key: string, reading: RecordReading, withDetails = false): 
     // Under `merge` the top may have lost a field.
     const winner = ranked.find((one) => one !== write) ?? write;
     const shown = sideOf(winner, view.envelope, record.shown?.version);
-    const lost = sideOf(write, lostEnvelope(write, view), write.version);
+    const own = lostEnvelope(write, view);
+    const lost = sideOf(write, own, write.version);
+    const taken = withMerged ? takenValue(write, view) : undefined;
+    const isMerged = own !== undefined && taken !== undefined && !isSameValue(own, taken);
     const fields = withDetails ? lostFields(view, write) : undefined;
     return {
       key,
@@ -179,6 +191,7 @@ function conflictsOf(key: string, reading: RecordReading, withDetails = false): 
       shown,
       lost: write.isAmount ? { ...lost, op: "add" } : lost,
       ...withDetails && { lostAt: record.lostSince.get(write) ?? reading.version },
+      ...isMerged && { merged: decodeValue(taken, 0) },
       ...fields && { fields: decodeValue(fields, 0) },
     };
   }).sort(byName);

@@ -33,7 +33,7 @@ export const conflictsRead: RangeRead<ConflictQuestion & RangeAt, ConflictPage> 
     const [first] = page.conflicts;
     if (first === undefined || !defers(request, conflictSizeOf(first))) return page;
     const [shown, lost] = [first.shown, first.lost].map((side) => ({ ...side, value: undefined }));
-    return { ...page, conflicts: [{ ...first, shown, lost, isDeferred: true }] };
+    return { ...page, conflicts: [{ ...first, shown, lost, merged: undefined, isDeferred: true }] };
   },
   async complete(page, request, readKey) {
     const conflicts = await completedWithin(page.conflicts, {

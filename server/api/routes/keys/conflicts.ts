@@ -85,6 +85,11 @@ import {
 } from "../../../requests/exchange/large_messages.ts";
 import type { TypeOf } from "../../../formats/schema_types.ts";
 
+/** What a write leaves in its key. */
+interface Effect<Op = ConflictSide["op"]> extends Pick<ConflictSide, "value"> {
+  readonly op: Op;
+}
+
 const pathPrefix = "/v1/conflicts/";
 const policyPath = "/v1/admin/conflicts";
 const decisionFields = { take: required(word("lost", "shown")) };
@@ -124,6 +129,13 @@ const sideSchema = objectSchema("ConflictSide", {
   "label?": "string",
 });
 
+const takenSchema = objectSchema("ConflictResult", {
+  op: wordSchema(word("set", "delete")),
+  ...valueProperties,
+  "contentType?": "string",
+  "expiresAt?": expiresAt,
+});
+
 export const conflictsSchema = objectSchema("Conflicts", {
   conflicts: listSchema(
     objectSchema("Conflict", {
@@ -131,6 +143,10 @@ export const conflictsSchema = objectSchema("Conflicts", {
       ...keyProperties,
       shown: sideSchema,
       lost: sideSchema,
+      "taken?": described(
+        takenSchema,
+        "What taking the losing write stores, if that differs from lost",
+      ),
     }),
   ),
   cursor: described("string|null", "Cursor of the next page; null on the last page"),
@@ -183,7 +199,7 @@ export const conflictRoutes = tagged("Replication", [
         read: (sizeBytesMax: number) =>
           readsOf(exchange).read(
             "conflicts",
-            { range, after, limit, sizeBytesMax },
+            { range, after, limit, sizeBytesMax, withMerged: true },
             { deadlineMs, freshness },
           ),
         isCut: (page) => page.hasMore && page.conflicts.length < limit,
@@ -194,14 +210,14 @@ export const conflictRoutes = tagged("Replication", [
       const shape = { isExact };
       function* build(isLarge: boolean): Steps<Response> {
         if (exchange.form === "msgpack") {
-          const objects = conflicts.map((one) => conflictObject(one, shape));
+          const objects = conflicts.map((one) => conflictObject(one, version, shape));
           return yield* packedAnswer(exchange, { conflicts: objects, cursor }, isLarge);
         }
         const texts = conflicts.values().map((one) => {
           for (const { value } of [one.shown, one.lost]) {
             warnOfUnportableJson(exchange, value, shape);
           }
-          return conflictJson(one, shape);
+          return conflictJson(one, version, shape);
         });
         return yield* jsonAnswer(exchange, { conflicts: [], cursor }, { list: "conflicts", texts });
       }
@@ -394,30 +410,52 @@ export function parseId(id: string): ConflictName | undefined {
   return { key: latin1Decode(bytes, 0, bytes.length), name: name.replace("_", "+") };
 }
 
-function sizeOf({ shown, lost }: Conflict): number {
-  return (shown.value?.bytes.length ?? 0) + (lost.value?.bytes.length ?? 0);
+function sizeOf({ shown, lost, merged }: Conflict): number {
+  return sumBy([shown.value, lost.value, merged], (value) => value?.bytes.length ?? 0);
 }
 
-function conflictJson(conflict: Conflict, shape: EntryShape): string {
-  const [shown, lost] = [conflict.shown, conflict.lost].map((side) => {
-    const content = side.value === undefined ? "" : `${contentJson(side.value, shape)},`;
-    return `{"op":"${side.op}",${content}${JSON.stringify(factsOf(side)).slice(1)}`;
-  });
-  return `{"id":"${idOf(conflict)}",${keyJson(conflict.key)},"shown":${shown},"lost":${lost}}`;
+/** Returns what taking the lost write at a version does to the key; undefined if that write says it already. */
+function takenOf(
+  { lost, merged }: Conflict,
+  version: number,
+): Effect<"set" | "delete"> | undefined {
+  const value = merged ?? lost.value;
+  if ((value?.expiresAt ?? Infinity) <= version) return { op: "delete", value: undefined };
+  // The amount of a lost increment replaces the value. It is not added.
+  return merged !== undefined || lost.op === "add" ? { op: "set", value } : undefined;
 }
 
-function conflictObject(conflict: Conflict, shape: EntryShape) {
-  const { key } = conflict;
+function conflictJson(conflict: Conflict, version: number, shape: EntryShape): string {
+  const jsonOf = (effect: Effect, facts?: object): string => {
+    const content = effect.value === undefined ? "" : `,${contentJson(effect.value, shape)}`;
+    const rest = JSON.stringify({ ...expiryOf(effect), ...facts }).slice(1, -1);
+    return `{"op":"${effect.op}"${content}${rest && `,${rest}`}}`;
+  };
+  const [shown, lost] = [conflict.shown, conflict.lost].map((side) => jsonOf(side, factsOf(side)));
+  const taken = takenOf(conflict, version);
+  return `{"id":"${idOf(conflict)}",${keyJson(conflict.key)},"shown":${shown},"lost":${lost}` +
+    `${taken === undefined ? "" : `,"taken":${jsonOf(taken)}`}}`;
+}
+
+function conflictObject(conflict: Conflict, version: number, shape: EntryShape) {
+  const objectOf = <Op>(effect: Effect<Op>) => (
+    { op: effect.op, ...effect.value && contentObject(effect.value, shape), ...expiryOf(effect) }
+  );
   const [shown, lost] = [conflict.shown, conflict.lost].map((side) => (
-    { op: side.op, ...side.value && contentObject(side.value, shape), ...factsOf(side) }
+    { ...objectOf(side), ...factsOf(side) }
   ));
-  return { id: idOf(conflict), key: packedKey(key), shown, lost };
+  const taken = takenOf(conflict, version);
+  const key = packedKey(conflict.key);
+  return { id: idOf(conflict), key, shown, lost, ...taken && { taken: objectOf(taken) } };
 }
 
-/** Returns all fields of a side but its operation and its value. */
-function factsOf({ value, cluster, version, rank, node, token, label }: ConflictSide) {
+function expiryOf({ value }: Pick<Effect, "value">) {
+  return value && { expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt) };
+}
+
+/** Returns the origin of a side. */
+function factsOf({ cluster, version, rank, node, token, label }: ConflictSide) {
   return {
-    ...value && { expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt) },
     cluster,
     versionstamp: version === undefined ? null : versionstampText(version),
     time: timeText(rank),

@@ -37,3 +37,13 @@ Deno.test("ankylo conflicts lists, takes, dismisses, and sets policies", () =>
     match(await run("conflicts policy k1 none"), /not_home/);
     equal(await run("conflicts policy k1 none --force"), "removed\n");
   }));
+
+Deno.test("ankylo conflicts shows the whole document that a take would store", () =>
+  withConflicts(async ({ east, url }) => {
+    const note = "long ".repeat(20);
+    await east.link({ kind: "merge" });
+    await east.put("k", `{"note":"${note}","color":"red"}`);
+    await east.arrive("k", '{"color":"blue"}', { kind: "fields" });
+    const { stdout } = await cli(["conflicts", "--url", url]);
+    match(stdout, new RegExp(`taken.*{"note":"${note}","color":"blue"}`));
+  }));

@@ -142,3 +142,30 @@ Deno.test("Deno KV and queues are told of the home", () =>
     const answer = await fetch(`${url}/v2/atomic_write`, { method: "POST", body, headers });
     match(`${answer.status} ${await answer.text()}`, /^409 .* its home is west/);
   }));
+
+Deno.test("A conflict states what taking its losing write stores", () =>
+  withConflicts(async ({ east, send }) => {
+    await east.link({ kind: "merge" });
+    await east.put("k/merged", '{"color":"red","size":1}');
+    await east.arrive("k/merged", '{"color":"blue","note":"new"}', { kind: "fields" });
+    await east.put("k/counter", "mine");
+    await east.arrive("k/counter", 3, { kind: "add", isAmount: true, birth: "2+1" });
+    for (const [key, theirs] of [["k/plain", "theirs"], ["k/deleted", null]] as const) {
+      await east.put(key, "mine");
+      await east.arrive(key, theirs);
+    }
+    const results: Record<string, unknown> = {};
+    for (const { id, key, lost, taken } of (await send("GET", "/v1/conflicts")).body.conflicts) {
+      results[key] = taken?.value;
+      await send("POST", `/v1/conflicts/${id}`, { take: "lost" });
+      const { status, body } = await send("GET", `/v1/kv/${key}`);
+      const { op, value } = taken ?? lost;
+      deepEqual(status === 404 ? ["delete", undefined] : ["set", body], [op, value], key);
+    }
+    deepEqual(results, {
+      "k/counter": 3,
+      "k/deleted": undefined,
+      "k/merged": { color: "blue", size: 1, note: "new" },
+      "k/plain": undefined,
+    });
+  }));
