@@ -30,6 +30,8 @@ interface Terms {
   readonly jobId: string;
   reason?: string;
   refusals?: number;
+  /** The attempts that a dead job had made. */
+  finalTries?: number;
   isLeased?: boolean;
 }
 
@@ -356,6 +358,7 @@ export class MemoryQueues {
     this.#move(item, prefix + id, {
       isLeased: false,
       refusals,
+      ...isDead && { finalTries: item.tries },
       ...(!interrupted || reason !== undefined) && { reason: reason as string || undefined },
     });
     return { id, dead: isDead, due: timeOf(due) };
@@ -377,7 +380,7 @@ export class MemoryQueues {
         continue;
       }
       const id = idOf({ ...item, due: this.#now(), tries: 0 });
-      this.#move(item, prefix + id, { reason: undefined, isLeased: false });
+      this.#move(item, prefix + id, { reason: undefined, finalTries: 0, isLeased: false });
       redriven++;
     }
     return { redriven, skipped, more: end - start > redriven + skipped, before: String(before) };
@@ -428,7 +431,7 @@ export class MemoryQueues {
     if (prefix.endsWith(`/${dead}`)) this.#expireLastAttempts(prefix.slice(0, -dead.length));
     for (const item of this.#dueIn(prefix, "spent")) {
       const key = prefix + dead + idOf({ ...item, tries: 0 });
-      this.#move(item, key, { isLeased: false, refusals: 0 });
+      this.#move(item, key, { isLeased: false, refusals: 0, finalTries: item.tries });
     }
   }
 
@@ -463,9 +466,10 @@ export class MemoryQueues {
   }
 
   #shown(item: Item): Fields {
-    const { reason } = this.#termsOf(item) ?? {};
+    const { reason, finalTries = 0 } = this.#termsOf(item) ?? {};
+    const tries = item.tries || finalTries;
     const stored = this.#store.get(item.key);
-    return { ...stored, id: idOf(item), jobId: this.#jobIdOf(item), tries: item.tries, reason };
+    return { ...stored, id: idOf(item), jobId: this.#jobIdOf(item), tries, reason };
   }
 
   #delete(items: readonly Item[]): string {

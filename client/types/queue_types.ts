@@ -106,7 +106,7 @@ export interface QueueItem<T = unknown> {
   /** The same in every attempt. Undefined in a queue whose name is too long for job IDs. */
   readonly jobId: string;
   readonly value: T;
-  /** Attempts so far, including the current one. */
+  /** Attempts so far, including the current one. A dead job has those that it made. */
   readonly tries: number;
   /** Why a worker last released it. */
   readonly reason?: string;

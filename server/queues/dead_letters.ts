@@ -4,7 +4,7 @@
  * @module
  */
 import { coverageMark, raceWindow } from "../../storage/env/mod.ts";
-import type { Check, KeyRange } from "../node/mod.ts";
+import type { Check, KeyRange, RequestIdentity } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { markedId, markersOf, recordKey } from "./formats/job_keys.ts";
 import { queueItemCountMax } from "../formats/limits.ts";
@@ -17,7 +17,7 @@ import {
 } from "./formats/queue_item.ts";
 import { gracePollMs } from "./grace.ts";
 import { readJobToMove } from "./job_memory.ts";
-import { isExhausted, type Job, readHolder, withReason } from "./jobs.ts";
+import { isExhausted, type Job, readEntry, readHolder, withReason } from "./jobs.ts";
 import { choiceCountOf, inOwnShard, move, type Target, trackedIdOf } from "./moves.ts";
 import { isLocal } from "./ownership.ts";
 import { changeJobs, type Progress } from "./pages.ts";
@@ -31,21 +31,29 @@ export interface RedriveOptions {
   readonly id?: string;
   /** Only jobs that were dead at this version. */
   readonly before?: number;
+  readonly request?: RequestIdentity;
   readonly counts: QueueCounts;
+}
+
+/** What a redrive has done. */
+export interface Redriven extends Progress {
+  /** The job ID of one of the skipped jobs. */
+  readonly usedJobId: string | undefined;
 }
 
 /** Returns where a job goes that has no attempt left. */
 export function deadTarget(
   store: QueueStore,
-  { prefix, terms: { undelivered, retry, reason, jobId } }: Pick<Job, "prefix" | "terms">,
+  { prefix, terms, tryCount: finalTryCount }: Pick<Job, "prefix" | "terms" | "tryCount">,
   now: number,
 ): Target {
+  const { undelivered, retry, reason, jobId } = terms;
   return {
     prefix: prefix + deadFolder,
     // An odd time, as after any release, so that the name cannot pass for that of a delivery.
     due: now - 1 + now % 2,
     tryCount: 0,
-    terms: { ...termsDefault, retry, reason, jobId, isDead: true },
+    terms: { ...termsDefault, retry, reason, finalTryCount, jobId, isDead: true },
     undelivered: undelivered.every((key) => store.mayWrite(key)) ? undelivered : [],
   };
 }
@@ -120,39 +128,44 @@ export async function buryAround(store: QueueStore, prefix: string): Promise<voi
 export async function redrive(
   store: QueueStore,
   prefix: string,
-  { limit, id, before = Infinity, counts }: RedriveOptions,
-): Promise<Progress & { readonly before: number }> {
+  { limit, id, before = Infinity, request, counts }: RedriveOptions,
+): Promise<Redriven> {
   const { deadlineMs } = store;
   const dead = prefix + deadFolder;
   await buryExpired(store, prefix);
   const now = await presentVersion(store, { prefix, deadlineMs });
-  const dueMax = Math.min(before, now);
+  const versionMax = Math.min(before, now);
   const key = id === undefined ? undefined : (id.startsWith(deadFolder) ? prefix : dead) + id;
   const range = key === undefined
-    ? { start: itemsOf(dead).start, end: keyAfter(dead, dueMax) }
+    ? { start: itemsOf(dead).start, end: keyAfter(dead, versionMax) }
     : { start: key, end: `${key}\0` };
   // A job is due slightly before the commit that makes it dead.
-  const diedLater = ({ due, entry }: Job): boolean =>
+  const diedLater = ({ due, entry }: Job, dueMax: number): boolean =>
     entry.version > dueMax && due >= dueMax - 2 * choiceCountOf(store);
   const revivals = new Map<string, Promise<unknown>>();
+  let usedJobId: string | undefined;
   const progress = await changeJobs(store, {
     prefix: dead,
     range,
     limit,
+    before: versionMax,
+    request,
     // Items that are due later are leased.
-    isChosen: (job) => job.due <= dueMax && !diedLater(job),
-    change(job, place) {
+    isChosen: (job, dueMax) => job.due <= dueMax && !diedLater(job, dueMax),
+    async change(job, place) {
       const due = now - 2 * choiceCountOf(store) * (limit - 1 - place);
       const start = (): ReturnType<typeof revive> => revive(store, job, { prefix, due });
       // Of several jobs with one ID, the oldest gets it.
       const { jobId = job.id } = job.terms;
       const revival = revivals.get(jobId)?.then(start) ?? start();
       revivals.set(jobId, revival);
-      return revival;
+      const outcome = await revival;
+      if (outcome === "skipped") usedJobId ??= jobId;
+      else if (outcome !== undefined) counts.redriveCount++;
+      return outcome;
     },
   });
-  counts.redriveCount += progress.count;
-  return { ...progress, before: dueMax };
+  return { ...progress, usedJobId };
 }
 
 async function revive(
@@ -163,8 +176,14 @@ async function revive(
   const jobId = trackedIdOf(job);
   const checks: Check[] = [];
   if (jobId !== undefined && !isDeadQueue(prefix)) {
-    const holder = await readHolder(store, { prefix, jobId }, { deadlineMs: store.deadlineMs });
-    if (holder.job !== undefined) return "skipped";
+    const reading = { deadlineMs: store.deadlineMs };
+    const holder = await readHolder(store, { prefix, jobId }, reading);
+    if (holder.job !== undefined) {
+      // A concurrent redrive may have moved this very job.
+      const isMoved = holder.job.serial === job.serial &&
+        await readEntry(store, job.entry.key, reading) === undefined;
+      return isMoved ? undefined : "skipped";
+    }
     checks.push({ key: recordKey(prefix, jobId), version: holder.record?.version ?? null });
   }
   const target = { prefix, due, tryCount: 0, terms: { ...termsOf(job.terms.retry), jobId } };

@@ -119,11 +119,11 @@ export async function release(
     const terms = { ...isFiled ? termsOf(retry) : job.terms, jobId, reason, refusalCount };
     const pausesMs = pausesOf(terms);
     const isCounted = isRefused ? pausesMs.length === 0 : !isInterrupted;
+    const usedCount = isFiled ? pausesMs.length + 1 : job.tryCount;
     if (isCounted && (isDead || isFiled || isExhausted(job))) {
-      const dead = deadTarget(store, { prefix, terms }, now);
+      const dead = deadTarget(store, { prefix, terms, tryCount: usedCount }, now);
       return { ...dead, told: dead.due };
     }
-    const usedCount = isFiled ? pausesMs.length + 1 : job.tryCount;
     const tryCount = isCounted ? usedCount : Math.max(0, usedCount - 1);
     const backoffMs = isRefused
       ? Math.min(refusalDelayMsMin * 2 ** (earlierCount ?? 0), refusalDelayMsMax)

@@ -122,20 +122,30 @@ export async function oldestAgeMs(
   return due === undefined || due > now ? null : Math.floor((now - due) / 1_000);
 }
 
-/** Returns the first jobs of a queue, with their reasons, and whether the size of a page has left some out. */
+/** A page of the jobs of a queue. */
+export interface JobPage {
+  readonly jobs: readonly Job[];
+  /** True if the size of a page has left some out. */
+  readonly isCut: boolean;
+  /** The item after which the next page starts, if there is one. */
+  readonly after: string | undefined;
+}
+
+/** Returns the first jobs of a queue, or those after an item, with their reasons. */
 export async function peek(
   store: QueueStore,
   prefix: string,
-  limit: number,
-): Promise<{ readonly jobs: Job[]; readonly isCut: boolean }> {
+  { limit, after }: { readonly limit: number; readonly after?: string },
+): Promise<JobPage> {
   const { deadlineMs, database } = store;
-  const { entries, hasMore, version } = await firstItems(store, prefix, { limit });
+  const { entries, hasMore, version } = await firstItems(store, prefix, { limit, after });
   const now = Math.max(version, database.versionNow);
   const jobs = entries.flatMap((entry) => jobOf(prefix, entry) ?? [])
     .filter((job) => !isOnLastAttempt(prefix, job, now));
   return {
     jobs: await Promise.all(jobs.map((job) => withReason(store, job, { deadlineMs }))),
     isCut: hasMore && entries.length < limit,
+    after: hasMore ? entries.at(-1)?.key.slice(prefix.length) : undefined,
   };
 }
 
@@ -143,19 +153,27 @@ export async function peek(
 async function firstItems(
   { deadlineMs, clock, database, pageSizeBytesMax }: QueueStore,
   prefix: string,
-  { limit, keysOnly }: { readonly limit: number; readonly keysOnly?: boolean },
+  { limit, keysOnly, after }: {
+    readonly limit: number;
+    readonly keysOnly?: boolean;
+    readonly after?: string;
+  },
 ): Promise<ScanResult> {
   const slices = new Slices(clock);
   const items: StoredEntry[] = [];
   const options = { deadlineMs, limit, keysOnly, sizeBytesMax: pageSizeBytesMax, withOwners: true };
-  for (let range = itemsOf(prefix);; await slices.next()) {
+  let range = itemsOf(prefix);
+  if (after !== undefined) range = { ...range, start: `${prefix}${after}\0` };
+  for (;; await slices.next()) {
     const { entries, hasMore, version } = await database.scan(range, { ...options });
     const found = entries.filter((entry) => itemNameOf(prefix, entry));
     items.push(...found);
     options.sizeBytesMax -= found.reduce((sum, { bytes }) => sum + bytes.length, 0);
     const isFull = items.length >= limit || found.length === entries.length ||
       options.sizeBytesMax <= 0;
-    if (!hasMore || isFull) return { entries: items.slice(0, limit), hasMore, version };
+    if (!hasMore || isFull) {
+      return { entries: items.slice(0, limit), hasMore: hasMore || items.length > limit, version };
+    }
     options.limit = pageKeyCount;
     range = { ...range, start: `${entries[entries.length - 1].key}\0` };
   }

@@ -131,7 +131,7 @@ export async function readRecord(
   return entry && parseRecord(entry);
 }
 
-/** Returns a job with the reason of its last failure and its count of refusals, which its record keeps. */
+/** Returns a job with the reason of its last failure and its counts, which its record keeps. */
 export async function withReason(store: QueueStore, job: Job, reading: Reading): Promise<Job> {
   if (job.terms.jobId === undefined) return job;
   return withRecord(job, await readRecord(store, job, reading));
@@ -140,8 +140,8 @@ export async function withReason(store: QueueStore, job: Job, reading: Reading):
 /** As {@linkcode withReason}, for a record that has been read. */
 export function withRecord(job: Job, record: JobRecord | undefined): Job {
   if (record === undefined || parseItemName(record.id)?.serial !== job.serial) return job;
-  const { reason = job.terms.reason, refusalCount } = record;
-  return { ...job, terms: { ...job.terms, reason, refusalCount } };
+  const { reason = job.terms.reason, refusalCount, finalTryCount } = record;
+  return { ...job, terms: { ...job.terms, reason, refusalCount, finalTryCount } };
 }
 
 /**

@@ -100,7 +100,7 @@ function grantOf(
   const due = leaseDue(until + (pausesMs[tryCount] ?? 0) * 1_000) +
     (firstPlace + place) * slackOf(store);
   const target = tryCount > pausesMs.length
-    ? deadTarget(store, { prefix, terms }, now)
+    ? deadTarget(store, { prefix, terms, tryCount }, now)
     : inOwnShard(store, job, { prefix, due, tryCount: tryCount + 1, terms, take: tags[place] }, 1);
   // A job has no record before its first move, unless this item is a copy. That is written well after it was due.
   const mayBeCopy = jobId !== undefined && job.terms.jobId === undefined &&

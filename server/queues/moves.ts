@@ -199,6 +199,7 @@ export function renaming(
       id,
       reason: terms.reason,
       refusalCount: terms.refusalCount,
+      finalTryCount: terms.finalTryCount,
       take: target.take,
     }),
   });
@@ -219,7 +220,7 @@ function fitted(
   if (bare !== undefined) return { value: bare, jobId };
   const isOversized = entry.bytes.length > valueSizeBytesMax;
   const sizeBytesMax = isOversized ? valueSizeBytesBounds[1] : valueSizeBytesMax;
-  const short = { ...all, reason: undefined, refusalCount: undefined };
+  const short = { ...all, reason: undefined, refusalCount: undefined, finalTryCount: undefined };
   for (const terms of [jobId === undefined ? all : short, { ...short, jobId: undefined }]) {
     const value = isWrapped ? withTerms(payload, terms) : storedItem(payload, terms);
     if (value.bytes.length <= sizeBytesMax) return { value, jobId: terms.jobId };

@@ -22,6 +22,7 @@ export interface PurgeOptions {
   readonly limit: number;
   /** Only jobs that had that state at this version. */
   readonly before?: number;
+  readonly request?: RequestIdentity;
 }
 
 /** Which job to cancel. */
@@ -92,18 +93,19 @@ export async function cancel(
 export async function purge(
   store: QueueStore,
   queue: string,
-  { state, limit, before = Infinity }: PurgeOptions,
-): Promise<Progress & { readonly before: number; readonly hasCopies: boolean }> {
+  { state, limit, before = Infinity, request }: PurgeOptions,
+): Promise<Progress & { readonly hasCopies: boolean }> {
   const prefix = state === "dead" ? queue + deadFolder : queue;
   await (state === "dead" ? buryExpired(store, queue) : buryAround(store, queue));
   const now = await presentVersion(store, { prefix: queue, deadlineMs: store.deadlineMs });
-  const versionMax = Math.min(before, now);
   let hasCopies = false;
   const progress = await changeJobs(store, {
     prefix,
     range: itemsOf(prefix),
     limit,
-    isChosen(job) {
+    before: Math.min(before, now),
+    request,
+    isChosen(job, versionMax) {
       const isCopy = itemRoleOf(job.entry) === "copy";
       hasCopies ||= isCopy;
       return !isCopy && job.entry.version <= versionMax && !isLeased(prefix, job, now);
@@ -119,7 +121,7 @@ export async function purge(
       return result.version;
     },
   });
-  return { ...progress, before: versionMax, hasCopies };
+  return { ...progress, hasCopies };
 }
 
 /**

@@ -7,8 +7,8 @@ import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { contentJson } from "../../formats/entries.ts";
 import { parseExactJson } from "../../formats/exact_json.ts";
 import { isOnLastAttempt } from "../../legacy/queues/last_attempts.ts";
-import { parseRecord, recordKey } from "../../queues/formats/job_keys.ts";
-import { isMarked, openItem, parseItemName } from "../../queues/formats/queue_item.ts";
+import { type JobRecord, parseRecord, recordKey } from "../../queues/formats/job_keys.ts";
+import { isMarked, openItem, parseItemName, triesOf } from "../../queues/formats/queue_item.ts";
 import { roleInType } from "../../queues/formats/role_type.ts";
 import { parseVersionstamp, timeText } from "../../formats/times.ts";
 import type { EntryFields } from "../support/entry_text.ts";
@@ -44,8 +44,12 @@ export async function listJobs(
   const now = Math.max(parseVersionstamp(String(page.versionstamp)) ?? 0, Date.now() * 1_000);
   const entries = await withoutPlain(client, queue, page.entries as EntryFields[]);
   const stored = entries.flatMap((entry) => jobOf(entry, queue, now) ?? []);
-  const reasons = await readReasons(client, stored.flatMap((one) => one.recordKey ?? []));
-  const jobs = stored.map(({ job }) => ({ ...job, reason: reasons.get(job.id) ?? job.reason }));
+  const records = await readRecords(client, stored.flatMap((one) => one.recordKey ?? []));
+  const jobs = stored.map(({ job }) => {
+    const record = records.get(job.id);
+    const tries = triesOf({ tryCount: job.tries }, record ?? {});
+    return { ...job, reason: record?.reason ?? job.reason, tries };
+  });
   return { jobs, hasMore: page.cursor !== null };
 }
 
@@ -74,13 +78,14 @@ function jobOf(entry: EntryFields, queue: string, now: number): StoredJob | unde
   const id = entry.key?.slice(queue.length + 1) ?? "";
   const name = parseItemName(id);
   if (name === undefined || isOnLastAttempt(`${queue}/`, name, now)) return undefined;
-  const { value: payload, terms: { jobId, reason } } = openItem(valueOf(entry));
+  const { value: payload, terms } = openItem(valueOf(entry));
+  const { jobId, reason } = terms;
   const content = entry.valueBase64 === undefined
     ? { value: entry.value, contentType: payload.contentType }
     : parseExactJson(
       `{${contentJson({ ...payload, version: 0, expiresAt: undefined })}}`,
     ) as EntryFields;
-  const job = { id, ...content, reason, tries: name.tryCount, due: timeText(name.due) };
+  const job = { id, ...content, reason, tries: triesOf(name, terms), due: timeText(name.due) };
   // Until its first delivery, a job without a given ID is named by its item.
   if (jobId === undefined) return { job: name.tryCount === 0 ? { ...job, jobId: id } : job };
   const prefix = keyBytes(`${queue}/`, false);
@@ -90,14 +95,14 @@ function jobOf(entry: EntryFields, queue: string, now: number): StoredJob | unde
   };
 }
 
-/** Returns the failure reasons in job records, by item ID. */
-async function readReasons(
+/** Returns job records by item ID. */
+async function readRecords(
   client: ServerCalls,
   keys: readonly string[],
-): Promise<ReadonlyMap<string, string | undefined>> {
+): Promise<ReadonlyMap<string, JobRecord>> {
   const entries = await client.getMany<EntryFields>(keys);
   const records = entries.flatMap((entry) => (entry && parseRecord(valueOf(entry))) ?? []);
-  return new Map(records.map(({ id, reason }) => [id, reason]));
+  return new Map(records.map((record) => [record.id, record]));
 }
 
 /** The bytes are empty if the server has decoded the value. */

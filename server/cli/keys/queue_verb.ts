@@ -256,7 +256,7 @@ async function runRedrive(io: CliIo, queue: string, options: QueueOptions): Prom
   const { limit = Infinity, id } = options;
   const client = clientOf(io, options);
   let redriven = 0;
-  let skipped = 0;
+  let left: { readonly skipped?: unknown; readonly reason?: unknown } = {};
   let before: string | undefined;
   while (redriven < limit) {
     const query = queryOf({
@@ -266,13 +266,18 @@ async function runRedrive(io: CliIo, queue: string, options: QueueOptions): Prom
     });
     const page = await client.json(`${actionPathOf(queue, "redrive")}${query}`, { method: "POST" });
     redriven += Number(page.redriven);
-    skipped += Number(page.skipped ?? 0);
+    // Each request passes the skipped jobs again, so the last one has their total.
+    left = page.skipped ? { skipped: page.skipped, reason: page.reason } : {};
     if (page.more !== true) break;
     before = String(page.before);
   }
-  if (skipped > 0) io.writeError("some jobs stay dead: their job IDs are in use again\n");
+  if (left.skipped) {
+    io.writeError(
+      `${visible(String(left.reason ?? "some jobs stay dead: their IDs are in use"))}\n`,
+    );
+  }
   await (options.output === "json"
-    ? printJson(io, { redriven })
+    ? printJson(io, { redriven, ...left })
     : io.write(`redriven: ${redriven}\n`));
 }
 

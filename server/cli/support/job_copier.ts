@@ -20,7 +20,7 @@ import {
   parseItemKey,
   recordKeyOf,
 } from "../../queues/formats/job_copy.ts";
-import { type JobRecord, parseRecord } from "../../queues/formats/job_keys.ts";
+import { type JobFailure, type JobRecord, parseRecord } from "../../queues/formats/job_keys.ts";
 import { hasRoleType, roleInType } from "../../queues/formats/role_type.ts";
 import { CliError } from "./cli_error.ts";
 import { type EntryFields, storedBytes } from "./entry_text.ts";
@@ -92,9 +92,10 @@ export class JobCopier {
     this.#client = client;
   }
 
-  /** Remembers a record of the source, so that its job keeps the reason of its last failure. */
-  noteRecord(key: string, record: JobRecord): void {
-    if (record.reason) this.#ledger.setNote(["reason", key, record.id], record.reason);
+  /** Remembers a record of the source, so that its job keeps the reason of its last failure and its attempts. */
+  noteRecord(key: string, { id, reason, finalTryCount }: JobRecord): void {
+    if (!reason && !finalTryCount) return;
+    this.#ledger.setNote(["failure", key, id], JSON.stringify({ reason, finalTryCount }));
   }
 
   /** Remembers a job of the source. */
@@ -163,8 +164,9 @@ export class JobCopier {
   #copyOf(job: JobCopy, stale: FoundCompanion | undefined): JobWrites {
     if (job.jobId === undefined) return { checks: [], mutations: [] };
     const [key, firstKey] = [recordKeyOf(job), firstKeyOf(job)];
-    const reason = this.#ledger.note(["reason", key, job.id]) ??
-      (stale?.record?.id === job.id ? stale.record.reason : undefined);
+    const noted = this.#ledger.note(["failure", key, job.id]);
+    const stored = stale?.record?.id === job.id ? stale.record : undefined;
+    const failure: JobFailure | undefined = noted === undefined ? stored : JSON.parse(noted);
     return {
       checks: [
         { keyBase64: btoa(key), versionstamp: stale?.versionstamp ?? null },
@@ -172,7 +174,7 @@ export class JobCopier {
           ? []
           : [{ keyBase64: btoa(firstKey), versionstamp: null }],
       ],
-      mutations: companionsOf(job, reason).map(({ key, value: { bytes, contentType } }) => (
+      mutations: companionsOf(job, failure).map(({ key, value: { bytes, contentType } }) => (
         { op: "set", keyBase64: btoa(key), valueBase64: bytes.toBase64(), contentType }
       )),
     };

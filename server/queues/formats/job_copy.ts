@@ -10,6 +10,7 @@
 import { createHash } from "node:crypto";
 import type { KeyRange, NewValue } from "../../node/mod.ts";
 import {
+  type JobFailure,
   markerKey,
   markerValue,
   recordedPrefixLengthMax,
@@ -127,9 +128,15 @@ export function firstKeyOf({ queue, jobId }: JobCopy): string | undefined {
 }
 
 /** Returns the record and the marker that belong beside an item. */
-export function companionsOf(job: JobCopy, reason?: string): Companion[] {
+export function companionsOf(
+  job: JobCopy,
+  { reason, finalTryCount }: JobFailure = {},
+): Companion[] {
   if (job.jobId === undefined) return [];
-  const record = { key: recordKeyOf(job), value: recordValue({ id: job.id, reason }) };
+  const record = {
+    key: recordKeyOf(job),
+    value: recordValue({ id: job.id, reason, finalTryCount }),
+  };
   if (!job.hasMarker) return [record];
   return [record, { key: markerKey(job.prefix, job.id), value: markerValue }];
 }

@@ -2,7 +2,8 @@
  * The keys that a job has beside its item (`queue_item.ts`). Stored by this version: later ones must read them.
  *
  * ```
- * record:  QUEUE/0~{TAG}          JSON: the `id` of the item, the `reason` of its last failure, and `refusalCount`
+ * record:  QUEUE/0~{TAG}          JSON: the `id` of the item, the `reason` of its last failure, `refusalCount`,
+ *                                 and for a dead job `finalTryCount`
  *          QUEUE/dead/0~{TAG}SERIAL   several dead jobs can have one ID
  * marker:  QUEUE/0x{QUEUE/ID}     empty; the item is on its last attempt
  * ```
@@ -14,16 +15,20 @@
  */
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import type { KeyRange, NewValue } from "../../node/mod.ts";
-import { isDeadQueue, isItemName, isRefusalCount, jobIdToken } from "./queue_item.ts";
+import { isDeadQueue, isItemName, isStoredCount, jobIdToken } from "./queue_item.ts";
 
 /** The content of a job's record. */
 export interface JobRecord {
   readonly id: string;
   readonly reason?: string;
   readonly refusalCount?: number;
+  readonly finalTryCount?: number;
   /** The tag of the take that has leased the item. It has no characters that JSON escapes. */
   readonly take?: string;
 }
+
+/** What a copy of a job keeps of its record. */
+export type JobFailure = Pick<JobRecord, "reason" | "finalTryCount">;
 
 /** Content type of a record. It is no JSON type, so that indexes and totals see only payloads. */
 export const recordType = "application/x-ankylo-job";
@@ -74,7 +79,7 @@ export const markerValue: NewValue = { bytes: new Uint8Array(0), contentType: re
 
 /** Returns a record as it is stored. */
 export function recordValue(record: JobRecord): NewValue {
-  const bytes = record.reason === undefined && record.refusalCount === undefined
+  const bytes = (record.reason ?? record.refusalCount ?? record.finalTryCount) === undefined
     ? latin1Bytes(`{"id":"${record.id}"${record.take ? `,"take":"${record.take}"` : ""}}`)
     : encoder.encode(JSON.stringify(record));
   return { bytes, contentType: recordType };
@@ -84,12 +89,14 @@ export function recordValue(record: JobRecord): NewValue {
 export function parseRecord({ bytes, contentType }: NewValue): JobRecord | undefined {
   if (contentType !== recordType) return undefined;
   try {
-    const { id, reason, refusalCount, take } = JSON.parse(decoder.decode(bytes)) ?? {};
+    const { id, reason, refusalCount, finalTryCount, take } = JSON.parse(decoder.decode(bytes)) ??
+      {};
     if (typeof id !== "string" || !isItemName(id)) return undefined;
     return {
       id,
       ...typeof reason === "string" && { reason },
-      ...isRefusalCount(refusalCount) && { refusalCount },
+      ...isStoredCount(refusalCount) && { refusalCount },
+      ...isStoredCount(finalTryCount) && { finalTryCount },
       ...typeof take === "string" && { take },
     };
   } catch (error) {

@@ -60,6 +60,8 @@ export interface ItemTerms {
   readonly reason?: string;
   /** Consecutive runs that the database has refused. It is stored where the reason is. */
   readonly refusalCount?: number;
+  /** The attempts that a dead job had made, which its name does not keep. It is stored where the reason is. */
+  readonly finalTryCount?: number;
   /** One character a byte. Set if the job has a record (`job_keys.ts`), which then keeps the reason. */
   readonly jobId?: string;
   /** Set if a running job was replaced: the version before which it does not run again. */
@@ -169,7 +171,7 @@ export function newSerial(): string {
 
 /** Returns a value as an item with terms of its own has it. */
 export function withTerms({ bytes, contentType }: NewValue, terms: ItemTerms): NewValue {
-  const { pausesMs, retry, isDead, rerunDue, refusalCount } = terms;
+  const { pausesMs, retry, isDead, rerunDue, refusalCount, finalTryCount } = terms;
   const reason = terms.reason && new TextEncoder().encode(terms.reason).toBase64();
   const undelivered = terms.undelivered.map((key) => latin1Bytes(key).toBase64());
   const out = new ByteWriter(bytes.length + 256);
@@ -185,6 +187,7 @@ export function withTerms({ bytes, contentType }: NewValue, terms: ItemTerms): N
       jobId,
       rerunDue,
       refusalCount,
+      finalTryCount,
     }),
   );
   out.bytes(bytes);
@@ -219,6 +222,14 @@ export function pausesOf({ pausesMs, retry, isDead }: ItemTerms): readonly numbe
   return Array.from({ length: attempts - 1 }, (_, at) => backoffMs[at] ?? backoffMs.at(-1));
 }
 
+/** Returns the attempts to report. A dead job has those that it made, until a worker takes it from the dead-letter queue. */
+export function triesOf(
+  { tryCount }: Pick<ItemName, "tryCount">,
+  { finalTryCount = 0 }: Pick<ItemTerms, "finalTryCount">,
+): number {
+  return tryCount || finalTryCount;
+}
+
 /** Returns the terms of a new item. */
 export function termsOf(retry: RetryPolicy | undefined): ItemTerms {
   if (retry === undefined) return termsDefault;
@@ -231,7 +242,7 @@ export function termsOf(retry: RetryPolicy | undefined): ItemTerms {
 export function storedItem(value: NewValue, terms: ItemTerms): NewValue {
   const { pausesMs, undelivered, retry, reason, jobId } = terms;
   const isDefault = areDefault(pausesMs) && undelivered.length === 0 && retry === undefined &&
-    !reason && !terms.refusalCount && jobId === undefined &&
+    !reason && !terms.refusalCount && !terms.finalTryCount && jobId === undefined &&
     !value.contentType.includes(parameterName);
   return isDefault ? value : withTerms(value, terms);
 }
@@ -264,7 +275,8 @@ export function openItem(entry: Pick<StoredEntry, "bytes" | "contentType">): Ope
         ...reason && { reason: new TextDecoder().decode(Uint8Array.fromBase64(reason)) },
         ...jobId && { jobId: parseJobId(jobId) },
         ...Number.isSafeInteger(rerunDue) && { rerunDue },
-        ...isRefusalCount(header.refusalCount) && { refusalCount: header.refusalCount },
+        ...isStoredCount(header.refusalCount) && { refusalCount: header.refusalCount },
+        ...isStoredCount(header.finalTryCount) && { finalTryCount: header.finalTryCount },
       },
     };
     return pausesMs.every(isPause) && item.terms.undelivered.every(isKey) ? item : plain;
@@ -281,8 +293,8 @@ export function isPause(pauseMs: number): boolean {
   return Number.isInteger(pauseMs) && pauseMs >= 0 && pauseMs <= queuePauseMsMax;
 }
 
-/** Tells whether a stored value is a valid count of refusals. */
-export function isRefusalCount(count: unknown): count is number {
+/** Tells whether a stored value is a valid count of refusals or attempts. */
+export function isStoredCount(count: unknown): count is number {
   return Number.isSafeInteger(count) && Number(count) > 0;
 }
 

@@ -12,8 +12,8 @@ function testBoth(name: string, test: (db: Client) => Promise<void>): void {
     let count = 0;
     const { fetch } = recorded(async (input, init) => {
       const answer = await inner(input, init);
-      // A lost take waits for its lease, and a lost redrive or purge is not counted.
-      if (/\/(take|redrive|purge)\?/.test(String(input)) || ++count % 3 > 0) return answer;
+      // A lost take waits for its lease.
+      if (/\/take\?/.test(String(input)) || ++count % 3 > 0) return answer;
       await answer.body?.cancel();
       throw new TypeError("The connection closed");
     });
@@ -149,7 +149,7 @@ testBoth("an item is extended, released, dead-lettered and redriven", async (db)
   }
   deepEqual(await depthOf(queue), [0, 1, 0, 1]);
   const [dead] = await queue.dead.peek();
-  deepEqual([dead.value, dead.reason], ["a", "no 2"]);
+  deepEqual([dead.value, dead.reason, dead.tries], ["a", "no 2", 2]);
   deepEqual([await queue.redrive({ id: dead.id }), await queue.redrive({ id: dead.id })], [1, 0]);
   const again = await queue.take();
   deepEqual([again?.tries, again?.reason], [1, undefined]);
@@ -205,7 +205,7 @@ testBoth("a job ID is added once while it is live, and is kept by retries", asyn
     await queue.release(item, { reason: "no" });
   }
   const dead = await queue.job(jobId);
-  deepEqual([dead?.state, dead?.value, dead?.reason], ["dead", 1, "no"]);
+  deepEqual([dead?.state, dead?.value, dead?.reason, dead?.tries], ["dead", 1, "no", 2]);
   deepEqual([(await queue.addJob(5, { jobId })).added, await queue.redrive()], [true, 0]);
   for (const state of ["ready", "dead", undefined]) equal(await queue.cancel(jobId), state);
   equal(await queue.job(jobId), undefined);

@@ -153,6 +153,12 @@ export const intendedDifferences: readonly Intended[] = [
     hides: /\.warnings\.mistyped_operand$/,
   },
   {
+    reason:
+      "0.7.0 reports the attempts of dead jobs, further pages of jobs, and why a redrive skips",
+    setups: /previous/,
+    hides: /^getQueue(dJob)?\.body\..*tries$|^getQueue\.body\.cursor$|^redriveItems\.body\.reason$/,
+  },
+  {
     reason: "Messages may be reworded; programs rely on codes and fields",
     setups: /previous/,
     hides: /\.detail$/,

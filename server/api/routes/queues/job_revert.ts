@@ -30,7 +30,7 @@ import {
   parseItemKey,
   recordKeyOf,
 } from "../../../queues/formats/job_copy.ts";
-import { parseRecord, recordType } from "../../../queues/formats/job_keys.ts";
+import { type JobFailure, parseRecord, recordType } from "../../../queues/formats/job_keys.ts";
 import { keyDetails, keyShown } from "../../../formats/keys.ts";
 import { pageEntryCountMax } from "../../../formats/limits.ts";
 import { isItem, isItemKey, itemRoleOf } from "../../../queues/formats/queue_item.ts";
@@ -106,7 +106,7 @@ export async function revertJob(
       .version;
   }
   const record = job.jobId === undefined ? undefined : await oldValueOf(recordKeyOf(job));
-  const revival = await planRevival(exchange, job, record && parseRecord(record)?.reason);
+  const revival = await planRevival(exchange, job, record && parseRecord(record));
   // A retry may find the job that its first attempt wrote. It then gets the remembered result.
   if (revival === undefined && request === undefined) throw jobExists(key);
   const transaction: Command = {
@@ -179,7 +179,7 @@ async function conditionOfItem(
 async function planRevival(
   exchange: Exchange,
   job: JobCopy,
-  reason: string | undefined,
+  failure: JobFailure | undefined,
 ): Promise<Revival | undefined> {
   const { context: { database }, deadlineMs } = exchange;
   const recordKey = recordKeyOf(job);
@@ -195,7 +195,7 @@ async function planRevival(
       { key: recordKey, version: record?.version ?? null },
       ...firstKey === undefined ? [] : [{ key: firstKey, version: receiptVersion }],
     ],
-    mutations: companionsOf(job, reason).map((companion) => ({ op: "set", ...companion })),
+    mutations: companionsOf(job, failure).map((companion) => ({ op: "set", ...companion })),
   };
 }
 

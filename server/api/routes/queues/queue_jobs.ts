@@ -14,6 +14,7 @@ import { flag, integerText, moment, text, word } from "../../../formats/fields.t
 import { keyShown } from "../../../formats/keys.ts";
 import { jobIdSizeBytesMax, queueItemCountMax } from "../../../formats/limits.ts";
 import { hasJobIds } from "../../../queues/formats/job_keys.ts";
+import { triesOf } from "../../../queues/formats/queue_item.ts";
 import { freshnessQuery } from "../../../formats/parameters.ts";
 import { described, objectSchema, versionstamp } from "../../../formats/schemas.ts";
 import { timeText, versionstampText } from "../../../formats/times.ts";
@@ -30,6 +31,7 @@ import {
   refusals,
   rerun,
   state,
+  tries,
 } from "./queue_requests.ts";
 import { buryForRead } from "./queue_stats.ts";
 import { inspectionStoreOf, storeOf } from "./queue_store.ts";
@@ -52,7 +54,7 @@ export const queueJobRoutes = [
     answer: objectSchema("QueuedJob", {
       ...itemProperties,
       state,
-      tries: described("integer", "Delivery attempts so far"),
+      tries,
       due: described("string", "When the job becomes available, unless it is acknowledged"),
       "refusals?": refusals,
       "rerun?": rerun,
@@ -65,12 +67,12 @@ export const queueJobRoutes = [
       await buryForRead(store, name.prefix);
       const found = await findJob(store, name).catch(explainOutage(exchange, name.prefix));
       if (found === undefined) throw noSuchJob("get", name.jobId);
-      const { job: { entry, value, tryCount, due, terms: { reason, jobId } }, state } = found;
+      const { job: { entry, value, due, terms: { reason, jobId } }, state } = found;
       exchange.sawVersion(entry.version, entry.key);
       const fields = {
         jobId: jobIdText(jobId ?? name.jobId),
         state,
-        tries: tryCount,
+        tries: triesOf(found.job, found.job.terms),
         due: timeText(due),
         reason,
         refusals: found.job.terms.refusalCount,
@@ -142,6 +144,7 @@ export const queueJobRoutes = [
       limit: integerText(1, queueItemCountMax),
       before: moment,
     },
+    headers: ["Idempotency-Key"],
     answer: objectSchema("Purged", {
       purged: "integer",
       more: described("boolean", "True if further jobs may match"),
@@ -150,7 +153,11 @@ export const queueJobRoutes = [
     problems: [...keyWriteProblems, "key_too_large"],
     async handle(exchange, { state = "dead", limit = queueItemCountMax, before }) {
       const prefix = prefixInPath(exchange, { ending: "/purge" });
-      const purged = await purge(storeOf(exchange), prefix, { state, limit, before })
+      const request = identityOf(exchange, () => ({
+        scope: ["POST", "/v1/queues/{queue}/purge", prefix],
+        content: [state, String(limit), String(before)],
+      }));
+      const purged = await purge(storeOf(exchange), prefix, { state, limit, before, request })
         .catch(explainOutage(exchange, prefix));
       exchange.resources.chargeOperations(purged.count);
       if (purged.count > 0) exchange.wroteKey(purged.version, prefix);
@@ -186,16 +193,22 @@ export function redriveRoute(counts: QueueCounts) {
       before: "Move only jobs that were dead by then",
     },
     query: { limit: integerText(1, queueItemCountMax), id: text, before: moment },
+    headers: ["Idempotency-Key"],
     answer: objectSchema("Redriven", {
       redriven: "integer",
       skipped: described("integer", "Jobs left dead because their ID is waiting or running"),
+      "reason?": described("string", "Why jobs were skipped, and what to do about it"),
       more: described("boolean", "True if further dead jobs match"),
       before: described(versionstamp, "Pass it back, to leave out jobs that fail again"),
     }),
     problems: [...keyWriteProblems, "not_found", "key_too_large"],
     async handle(exchange, { limit = queueItemCountMax, id, before }) {
       const prefix = prefixInPath(exchange, { ending: "/redrive" });
-      const moved = await redrive(storeOf(exchange), prefix, { limit, id, before, counts })
+      const request = identityOf(exchange, () => ({
+        scope: ["POST", "/v1/queues/{queue}/redrive", prefix],
+        content: [String(limit), String(before), ...id === undefined ? [] : [id]],
+      }));
+      const moved = await redrive(storeOf(exchange), prefix, { limit, id, before, request, counts })
         .catch(explainOutage(exchange, prefix));
       exchange.resources.chargeOperations(moved.count);
       if (moved.count === 0) warnOfRemoteJobs(exchange, prefix, moved.remoteOwner);
@@ -206,6 +219,8 @@ export function redriveRoute(counts: QueueCounts) {
       return exchange.answerObject({
         redriven: moved.count,
         skipped: moved.skippedCount,
+        ...moved.usedJobId !== undefined &&
+          { reason: skipReason(moved.skippedCount, moved.usedJobId) },
         more: moved.hasMore,
         before: versionstampText(moved.before),
       });
@@ -225,6 +240,14 @@ function jobInPath(
   if (jobId.length >= 1 && jobId.length <= jobIdSizeBytesMax) return { prefix, jobId };
   const message = `Cannot read the job ID: it must have 1 to ${jobIdSizeBytesMax} bytes`;
   throw new RequestError("invalid_request", message, { limit: jobIdSizeBytesMax });
+}
+
+function skipReason(count: number, jobId: string): string {
+  return count === 1
+    ? `1 job stays dead: its ID ${keyShown(jobId)} is in use by a waiting or running job; ` +
+      "cancel that job or let it finish first"
+    : `${count} jobs stay dead: their IDs, such as ${keyShown(jobId)}, are in use by waiting or ` +
+      "running jobs; cancel those jobs or let them finish first";
 }
 
 function noSuchJob(action: string, jobId: string): RequestError {

@@ -56,6 +56,12 @@ export const outcome = described(
 /** Schema of the mark of a replaced, running job. */
 export const rerun = described("boolean", "True if it runs once more, with this value");
 
+/** Schema of a job's attempts. */
+export const tries = described(
+  "integer",
+  "Delivery attempts so far; for a dead job those that it made, or 0 if it died before 0.7.0",
+);
+
 /** Schema of a job's count of refusals. */
 export const refusals = described(
   "integer",

@@ -22,10 +22,11 @@ import {
   stateOf,
 } from "../../../queues/mod.ts";
 import { RequestError } from "../../../formats/errors.ts";
-import { flag, integerText, text } from "../../../formats/fields.ts";
+import { flag, integerText, text, textField, unreadable } from "../../../formats/fields.ts";
 import { keyText } from "../../../formats/keys.ts";
 import { queueItemCountMax } from "../../../formats/limits.ts";
 import { hasJobIds } from "../../../queues/formats/job_keys.ts";
+import { isItemName, triesOf } from "../../../queues/formats/queue_item.ts";
 import { described, listSchema, objectSchema } from "../../../formats/schemas.ts";
 import { freshnessQuery } from "../../../formats/parameters.ts";
 import { timeText } from "../../../formats/times.ts";
@@ -40,11 +41,17 @@ import {
   refusals,
   rerun,
   state,
+  tries,
 } from "./queue_requests.ts";
 import { type InspectionStore, inspectionStoreOf } from "./queue_store.ts";
 
 const queueCountDefault = 100;
 const queueCountMax = 1_000;
+
+const cursor = textField(
+  "the cursor of the previous page",
+  (given) => given.startsWith("0") && isItemName(given) ? given : undefined,
+);
 
 const statsProperties = {
   ready: described("integer", "Jobs that a worker can take now"),
@@ -61,7 +68,7 @@ const statsProperties = {
 };
 const listedItem = objectSchema("QueueItem", {
   ...itemProperties,
-  tries: described("integer", "Delivery attempts so far"),
+  tries,
   due: described("string", "When the job becomes available"),
   state,
   "refusals?": refusals,
@@ -100,17 +107,28 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
       summary: "Get the depth of a queue and the age of its oldest job",
       parameters: {
         peek: "Also return this many jobs in delivery order, without leasing them",
+        cursor: "With peek, continue after the previous page",
         fresh: "Count now, even if the queue is large",
       },
       query: {
         peek: integerText(1, queueItemCountMax),
+        cursor,
         fresh: flag,
         exact: flag,
         ...freshnessQuery,
       },
-      answer: objectSchema("QueueStats", { ...statsProperties, "items?": listSchema(listedItem) }),
+      answer: objectSchema("QueueStats", {
+        ...statsProperties,
+        "items?": listSchema(listedItem),
+        "cursor?": described("string", "Cursor of the next page of items, if there is one"),
+      }),
       problems: [...readProblems, "key_too_large"],
-      async handle(exchange, { peek: limit, fresh: isFresh, exact: isExact, ...consistency }) {
+      async handle(exchange, query) {
+        const { peek: limit, cursor: after, fresh: isFresh, exact: isExact, ...consistency } =
+          query;
+        if (after !== undefined && limit === undefined) {
+          throw unreadable({ parameter: "cursor" }, "it requires peek=");
+        }
         const store = inspectionStoreOf(exchange, consistency);
         const prefix = prefixInPath(exchange, { level: "read" });
         checkQueuePath(exchange);
@@ -118,8 +136,11 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
           explainOutage(exchange, prefix),
         );
         if (limit === undefined) return exchange.answerObject(head);
-        const items = await shownItems(exchange, store, { prefix, limit });
-        return answerItems(exchange, items, { head, isExact });
+        const { items, cursor } = await shownItems(exchange, store, { prefix, limit, after });
+        return answerItems(exchange, items, {
+          head: { ...head, ...cursor !== undefined && { cursor } },
+          isExact,
+        });
       },
     }),
     route({
@@ -184,23 +205,27 @@ export async function buryForRead(store: InspectionStore, prefix: string): Promi
 async function shownItems(
   exchange: Exchange,
   store: QueueStore,
-  { prefix, limit }: { readonly prefix: string; readonly limit: number },
+  { prefix, ...wanted }: {
+    readonly prefix: string;
+    readonly limit: number;
+    readonly after?: string;
+  },
 ) {
-  const { jobs } = await exchange.resources.memory.read({
+  const { jobs, after: cursor } = await exchange.resources.memory.read({
     sizeBytesMax: store.pageSizeBytesMax,
-    read: (pageSizeBytesMax: number) => peek({ ...store, pageSizeBytesMax }, prefix, limit),
+    read: (pageSizeBytesMax: number) => peek({ ...store, pageSizeBytesMax }, prefix, wanted),
     isCut: (page) => page.isCut,
     sizeOf: (page) => sumBy(page.jobs, ({ entry }) => entry.bytes.length),
   });
-  return jobs.map((job) => {
-    const { id, value, tryCount: tries, due, terms } = job;
+  const items = jobs.map((job) => {
+    const { id, value, due, terms } = job;
     const jobId = jobIdText(hasJobIds(prefix) ? jobIdOf(job) : terms.jobId);
     return {
       id,
       value,
       fields: {
         jobId,
-        tries,
+        tries: triesOf(job, terms),
         due: timeText(due),
         reason: terms.reason,
         refusals: terms.refusalCount,
@@ -210,4 +235,5 @@ async function shownItems(
       },
     };
   });
+  return { items, cursor };
 }

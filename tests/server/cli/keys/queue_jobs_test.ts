@@ -49,6 +49,17 @@ Deno.test(
       await json("release", (await json("take", "--lease", "1h")).id, "--reason", "declined");
       const { stdout } = await run(["queue", "list", `${queue}/dead`]);
       match(stdout, /pay.*"declined".*order\/7 ü/);
+      const dead = await run(["queue", "list", `${queue}/dead`, "-o", "json"]);
+      deepEqual(
+        [JSON.parse(dead.stdout).items[0].tries, (await json("inspect", jobId)).tries],
+        [1, 1],
+      );
+      await add();
+      match(
+        (await run(["queue", "redrive", queue])).stderr,
+        /1 job stays dead: .*order\/7 ü.* in use/,
+      );
+      await json("cancel", jobId);
       deepEqual(await json("purge", "--yes"), { purged: 1 });
 
       const generated = (await run(["queue", "add", queue, "mail"])).stdout.trim();

@@ -83,7 +83,7 @@ for (const given of [undefined, "order-7", "release", "Zoë/7 {a}+%"]) {
       "running 1",
       "ready 1 no",
       "running 2 no",
-      "dead 0 no",
+      "dead 2 no",
       "ready 0",
     ]);
     equal(await end(h, (await take(h))?.id), true);
