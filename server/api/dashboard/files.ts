@@ -32,6 +32,7 @@ import frameStyle from "./style/frame.css" with { type: "text" };
 import keysStyle from "./style/keys.css" with { type: "text" };
 import placesStyle from "./style/places.css" with { type: "text" };
 import tokensStyle from "./style/tokens.css" with { type: "text" };
+import workersStyle from "./style/workers.css" with { type: "text" };
 
 /** A file as it is answered. */
 export interface DashboardFile {
@@ -51,7 +52,9 @@ const texts: Readonly<Record<string, string>> = {
   "index.html": home,
   "logo.svg": logo,
   "style/all.css": minified(
-    [plotStyle, tokensStyle, frameStyle, placesStyle, keysStyle, dataStyle].join("\n"),
+    [plotStyle, tokensStyle, frameStyle, placesStyle, keysStyle, dataStyle, workersStyle].join(
+      "\n",
+    ),
   ),
   "uplot.js": plot,
 };

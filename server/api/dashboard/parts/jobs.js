@@ -3,26 +3,48 @@
  *
  * @module
  */
-import { attempt, submitting } from "../core/actions.js";
-import { ask, queryOf } from "../core/ask.js";
-import { preview } from "../core/changes.js";
+import { queryOf } from "../core/ask.js";
+import { isBinary, preview, splitLines } from "../core/changes.js";
 import { encodeName } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
-import { go } from "../core/place.js";
+import { go, linkTo } from "../core/place.js";
 import { htm, useState } from "../core/view.js";
-import { clock, date, many, unknown, visible } from "../core/words.js";
+import { clock, count, date, many, unknown, visible } from "../core/words.js";
+import { Action } from "./action.js";
+import { Dialog } from "./dialog.js";
 import { Section } from "./heading.js";
-import { Listing, remark } from "./listing.js";
+import { Listing, Pages, remark, Search } from "./listing.js";
 import { figures } from "./table.js";
+import { ValueView } from "./value_view.js";
 
 const pageSize = 20;
 const shownLengthMax = 200;
+const shownLineCountMax = 4;
+/** A redrive or a purge changes up to 1,000 jobs in one request. */
+const pageTimeoutMs = 30_000;
 
-const columns = [
-  { title: "Job", kind: "mono wide", show: ({ jobId }) => visible(jobId ?? unknown) },
-  { title: "Value", kind: "mono text", show: (job) => visible(preview(job, shownLengthMax)) },
-  { title: "Reason", kind: "text broad", show: ({ reason }) => visible(reason ?? unknown) },
-];
+/** Escapes control characters, except line breaks and tabs. */
+const multiline = (text) => splitLines(text).join("\n").replace(/[^\n\t]+/g, visible);
+
+/** The start of a text. If some of it is left out, a button calls `open`. */
+function Excerpt({ text, isPartial = false, open }) {
+  const start = text.slice(0, shownLengthMax).split("\n", shownLineCountMax).join("\n");
+  const isCut = start.length < text.trimEnd().length;
+  return htm`<span class="lines">${multiline(start.toWellFormed())}${isCut && "…"}</span>
+    ${(isCut || isPartial) && htm` <button class="link" onClick=${open}>Show all</button>`}`;
+}
+
+const JobDetails = (
+  { job, close },
+) => htm`<${Dialog} class="job-details" label="Job" close=${close}>
+    <div class="form">
+      <h2 class="mono">${visible(job.jobId ?? job.id)}</h2>
+      <${ValueView} version=${{ ...job, op: "set", versionstamp: job.id }} />
+      ${job.reason && htm`<p class="lines"><b>Last failure: </b>${multiline(job.reason)}</p>`}
+      <p><button onClick=${close}>Close</button></p>
+    </div>
+  <//>`;
+
 const state = {
   title: "State",
   show: (job) =>
@@ -31,89 +53,141 @@ const state = {
 };
 const isToday = (time) => new Date(time).toDateString() === new Date().toDateString();
 const due = { title: "Due", show: (job) => (isToday(job.due) ? clock : date)(job.due) };
-const tries = figures("Tries", (job) => job.tries, "wide");
+/** A dead job has no count if an older release has moved it. */
+const tries = (isDead) =>
+  figures("Tries", (job) => job.tries || (isDead || job.state === "dead" ? unknown : 0));
 
-/** Repeats a redrive or a purge until it is complete, and returns the sum of a field of the responses. */
-async function inPages(path, parameters, field) {
-  let total = 0;
-  // `before` leaves out the jobs that arrive meanwhile.
-  for (let more = true, before; more;) {
-    const page = await ask(`${path}?${queryOf({ ...parameters, before })}`, { method: "POST" });
+/** Repeats a redrive or a purge until it is complete. `tell` words the sum of the responses' `field`. */
+async function inPages(send, path, { parameters, field, tell }) {
+  let total = 0, page;
+  do {
+    // `before` leaves out the jobs that arrive meanwhile.
+    const query = queryOf({ ...parameters, before: page?.before });
+    page = await send(`${path}?${query}`, { timeoutMs: pageTimeoutMs }).catch((problem) => {
+      throw total > 0 ? new Error(`${tell(total)}. ${problem.message}`) : problem;
+    });
     total += page[field];
-    more = page.more && !parameters.id;
-    before = page.before;
-  }
-  return total;
+  } while (page.more && !parameters.id);
+  // Each request passes the skipped jobs again, so the last one has their total.
+  if (page.reason) throw new Error(total > 0 ? `${tell(total)}. ${page.reason}` : page.reason);
+  return tell(total);
 }
 
-export function Jobs({ query, isReadOnly, say, onChange }) {
-  const { queue, job } = query;
+/** Looks up a job. An ID that was pasted with spaces around it is found without them, unless a job has exactly it. */
+function useJob(pathOf, text) {
+  const trimmed = text.trim();
+  const exact = useAnswer(text ? pathOf(text) : null, 5000);
+  const isMissed = trimmed && trimmed !== text && [400, 404].includes(exact.problem?.status);
+  const loose = useAnswer(isMissed ? pathOf(trimmed) : null, 5000);
+  return isMissed ? loose : exact;
+}
+
+export function Jobs({ query, isReadOnly, onChange }) {
+  const { queue, job = "" } = query;
   const shown = visible(queue), path = `/v1/queues/${encodeName(queue)}`;
   const jobPath = (jobId) => `${path}/jobs/${encodeName(jobId)}`;
-  const peek = (name) => `/v1/queue/${encodeName(name)}?peek=${pageSize}`;
-  const next = useAnswer(peek(queue), 5000), dead = useAnswer(peek(`${queue}/dead`), 5000);
-  const found = useAnswer(job ? jobPath(job) : null, 5000);
-  const [isBusy, setBusy] = useState(false);
-  const button = (text, question, action) => {
-    const click = async () => {
-      if (question && !confirm(question)) return;
-      setBusy(true);
-      await attempt(say, action);
-      setBusy(false);
-      for (const { refresh } of [next, dead, found]) refresh();
-      onChange();
-    };
-    return htm`<button disabled=${isReadOnly || isBusy} onClick=${click}>${text}</button>`;
+  const usePage = (name, cursor) =>
+    useAnswer(`/v1/queue/${encodeName(name)}?${queryOf({ peek: pageSize, cursor })}`, 5000);
+  const next = usePage(queue, query.jobs), dead = usePage(`${queue}/dead`, query.dead);
+  const found = useJob(jobPath, job);
+  const [opened, setOpened] = useState(null);
+
+  const refresh = () => {
+    for (const answer of [next, dead, found]) answer.refresh();
+    onChange();
   };
-  const redrive = (text, id) =>
-    button(text, !id && `Move all dead jobs back to ${shown}?`, async () => {
-      const total = await inPages(`${path}/redrive`, { id }, "redriven");
-      return `${many(total, "job")} moved back to ${shown}`;
-    });
-  const purge = (state) =>
-    button(`Purge ${state}`, `Delete all ${state} jobs of ${shown}?`, async () => {
-      return `${many(await inPages(`${path}/purge`, { state }, "purged"), "job")} deleted`;
-    });
-  const cancel = figures("Action", ({ jobId, state }) => {
+  const button = (
+    text,
+    question,
+    work,
+  ) => htm`<${Action} key=${text} disabled=${isReadOnly} question=${question}
+      run=${(send) => work(send).finally(refresh)}>${text}<//>`;
+  const amount = (number) => Number.isInteger(number) ? ` (now ${count(number)})` : "";
+  const { ready, delayed, dead: deadCount } = next.value ?? {};
+  const redrive = (id) =>
+    button(
+      id ? "Redrive" : "Redrive all",
+      !id && `Move all dead jobs${amount(deadCount)} back to ${shown}?`,
+      (send) =>
+        inPages(send, `${path}/redrive`, {
+          parameters: { id },
+          field: "redriven",
+          tell: (total) => `${many(total, "job")} moved back to ${shown}`,
+        }),
+    );
+  const purge = (state, number) =>
+    button(
+      `Purge ${state}`,
+      `Delete all ${state} jobs of ${shown}${amount(number)}?`,
+      (send) =>
+        inPages(send, `${path}/purge`, {
+          parameters: { state },
+          field: "purged",
+          tell: (total) => `${many(total, "job")} deleted`,
+        }),
+    );
+  const cancel = ({ jobId, state }) => {
     // A worker may take a waiting job before the click arrives.
     const condition = state === "ready" || state === "delayed" ? "?state=waiting" : "";
     const warning = state === "running" ? " It is running, and its worker's commit will fail." : "";
-    return jobId && button("Cancel", `Delete the job ${visible(jobId)}?${warning}`, async () => {
-      const cancelled = await ask(jobPath(jobId) + condition, { method: "DELETE" });
-      return `A ${cancelled.state} job was cancelled`;
-    });
-  });
-  const list = (
-    title,
-    { value, problem },
-    end,
-    ...rest
-  ) => htm`<${Section} title=${`${title} of ${shown}`} end=${value?.items[0] && end}>
-      <${Listing} problem=${problem} rows=${value?.items} columns=${[...columns, ...rest]}
-        empty=${remark(`No ${title.toLowerCase()}.`)} />
-      ${value?.items.length === pageSize && remark(`The first ${pageSize} are shown.`)}
+    return jobId &&
+      button("Cancel", `Delete the job ${visible(jobId)}?${warning}`, async (send) => {
+        const cancelled = await send(jobPath(jobId) + condition, { method: "DELETE" });
+        return `A ${cancelled.state} job was cancelled`;
+      });
+  };
+
+  const excerpt = (job, text, isPartial) =>
+    htm`<${Excerpt} text=${text} isPartial=${isPartial} open=${() => setOpened(job)} />`;
+  const columnsWith = (...rest) => [
+    { title: "Job", kind: "mono text wide", show: ({ jobId }) => visible(jobId ?? unknown) },
+    {
+      title: "Value",
+      kind: "mono text prose",
+      show: (job) => excerpt(job, preview(job, 2 * shownLengthMax), isBinary(job)),
+    },
+    { title: "Reason", kind: "text prose", show: (job) => excerpt(job, job.reason ?? unknown) },
+    ...rest,
+  ];
+  const list = ({ value, problem }, { title, parameter, end, columns }) => {
+    const things = title.toLowerCase(), cursor = query[parameter];
+    const to = (cursor) => linkTo("workers", "", { ...query, [parameter]: cursor });
+    return htm`<${Section} title=${`${title} of ${shown}`} end=${
+      (value?.items[0] || cursor) && end
+    }>
+      <${Listing} problem=${problem} rows=${value?.items} columns=${columns}
+        empty=${remark(`No ${cursor ? "more " : ""}${things}.`)} />
+      <${Pages} things=${things} cursor=${cursor} next=${value?.cursor} to=${to} />
     <//>`;
-  const find = submitting(({ target }) =>
-    go("workers", "", { ...query, job: target.elements.job.value })
-  );
-  const form = htm`<form onSubmit=${find}>
-    <input type="search" name="job" class="mono" aria-label="Job ID" placeholder="Job ID"
-      defaultValue=${job} />
-  </form>`;
+  };
+  const search = htm`<${Search} label="Job ID" text=${job}
+    find=${(text) => go("workers", "", { ...query, job: text })} />`;
   // A job that has ended must not stay on the screen as out of date.
   const isGone = found.problem?.status === 404;
-  return htm`<${Section} title="Find a job" end=${form}>
+  const actionsOfFound = (job) => [job.state === "dead" && redrive(job.id), " ", cancel(job)];
+  return htm`<${Section} title="Find a job" end=${search}>
       <${Listing} problem=${found.problem} rows=${!isGone && found.value && [found.value]}
-        columns=${[...columns, state, due, tries, cancel]} />
+        columns=${columnsWith(state, due, tries(false), figures("Action", actionsOfFound))} />
     <//>
-    ${list("Jobs", next, purge("waiting"), state, due, tries, cancel)}
     ${
-      list(
-        "Dead jobs",
-        dead,
-        [redrive("Redrive all"), " ", purge("dead")],
-        { ...due, title: "Died" },
-        figures("Action", ({ id }) => redrive("Redrive", id)),
-      )
-    }`;
+      list(next, {
+        title: "Jobs",
+        parameter: "jobs",
+        end: purge("waiting", ready + delayed),
+        columns: columnsWith(state, due, tries(false), figures("Action", cancel)),
+      })
+    }
+    ${
+      list(dead, {
+        title: "Dead jobs",
+        parameter: "dead",
+        end: [redrive(), " ", purge("dead", deadCount)],
+        columns: columnsWith(
+          { ...due, title: "Died" },
+          tries(true),
+          figures("Action", ({ id }) => redrive(id)),
+        ),
+      })
+    }
+    ${opened && htm`<${JobDetails} job=${opened} close=${() => setOpened(null)} />`}`;
 }

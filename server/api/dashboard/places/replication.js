@@ -6,13 +6,14 @@
 import { queryOf } from "../core/ask.js";
 import { nameOf, showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
-import { go } from "../core/place.js";
+import { linkTo } from "../core/place.js";
 import { may } from "../core/rights.js";
 import { htm } from "../core/view.js";
 import { bytes, count, duration, many, percent } from "../core/words.js";
 import { Command } from "../parts/command.js";
 import { Conflict } from "../parts/conflicts.js";
 import { Headline, Section } from "../parts/heading.js";
+import { Pages } from "../parts/listing.js";
 import { figures, Table } from "../parts/table.js";
 
 const pageSize = 10;
@@ -74,7 +75,7 @@ export function Replication({ place, who, isAdmin, overview, say }) {
   const consistency = overview.canWrite ? undefined : "eventual";
   const query = queryOf({ key, cursor, limit: pageSize, consistency });
   const { value, problem, refresh } = useAnswer(`/v1/conflicts?${query}`, 5000);
-  const end = (key || cursor) && htm`<a class="link" href="#/replication">All conflicts</a>`;
+  const end = key && htm`<a class="link" href="#/replication">All conflicts</a>`;
   return htm`
     <${Headline} title="Replication">
       When linked clusters write the same key concurrently, one write wins and the other is kept for review.
@@ -92,13 +93,11 @@ export function Replication({ place, who, isAdmin, overview, say }) {
             conflict,
             at,
           ) => htm`<${Conflict} key=${conflict.id} conflict=${conflict} number=${at + 1}
-            refresh=${refresh} say=${say}
+            refresh=${refresh}
             isReadOnly=${Boolean(overview.standby) || !may(who, "write", nameOf(conflict))} />`)
         }
-        ${
-          value?.cursor && htm`<button
-          onClick=${() => go("replication", key, { cursor: value.cursor })}>Next page</button>`
-        }
+        <${Pages} things="conflicts" cursor=${cursor} next=${value?.cursor}
+          to=${(cursor) => linkTo("replication", key, { cursor })} />
       <//>
     </div>`;
 }

@@ -9,8 +9,8 @@ import { Leases } from "../parts/leases.js";
 import { Locks } from "../parts/locks.js";
 import { Queues } from "../parts/queues.js";
 
-export function Workers({ place: { query }, who, overview, say }) {
-  const props = { query, who, say, isStandby: Boolean(overview.standby) };
+export function Workers({ place: { query }, who, overview }) {
+  const props = { query, who, isStandby: Boolean(overview.standby) };
   return htm`
     <${Headline} title="Workers">Queues of jobs, and the leases and locks that processes hold.<//>
     <div class="stack workers">
