@@ -186,6 +186,11 @@ export class Engine {
     return this.#files.tables.reduce((total, { meta }) => total + meta.sizeBytes, 0);
   }
 
+  /** Events since the engine was opened. */
+  get counters(): Readonly<Tree["counters"]> {
+    return this.#tree.counters;
+  }
+
   /** True while a table's file is open. A cursor, a snapshot, a check or a scrub may outlast `close`. */
   get hasOpenTables(): boolean {
     return this.#files.hasOpenTables;

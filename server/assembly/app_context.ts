@@ -86,6 +86,7 @@ function nodeServices(options: AssembleOptions, inputs: ContextInputs): AppConte
       transport: transport?.statistics(),
       certificateEndTime: options.certificates?.endTimes(),
     }),
+    activity: () => ({ ...node.activity(), disk: disk.statistics() }),
     certificates: options.certificates,
     whyCertificateInvalid: (nodeId) => transport?.whyCertificateInvalid(nodeId),
     check: (onProgress) => node.check(onProgress),

@@ -187,7 +187,7 @@ const noWork = {
 
 /** Returns the figures of a node. Those of several shards are added up, or the worst one counts. */
 export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
-  const { identity, clock, startedMs, shards, log, memory, blockCache } = sources;
+  const { identity, clock, startedMs, shards, log } = sources;
   const isEmpty = shards.length === 0;
   const former = sources.formerShards.counts;
   const indexes = joinedCatalog(shards.map(({ replica }) => replica.catalog))?.indexes ?? [];
@@ -224,20 +224,7 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       sumOf(shards.map(({ replica, expiry }) => ({ ...replica.counts, ...expiry.counts }))),
       former?.commands,
     ),
-    memory: {
-      forwardedBytes: sources.calls.budget?.usedBytes ?? 0,
-      memtableBytes: memory.usedBytes,
-      memtableBytesMax: memory.capacityBytes,
-      frozenBytes: memory.frozenBytes,
-      blockCacheBytes: blockCache.sizeBytes,
-      blockCacheBytesMax: blockCache.capacityBytes,
-      metadataCacheBytes: blockCache.metadata.sizeBytes,
-      metadataCacheBytesMax: blockCache.metadata.capacityBytes,
-      metadataBytes: blockCache.metadata.totalBytes,
-      metadataReloadCount: blockCache.metadata.reloadCount,
-      raftCacheBytes: sources.raftCache.usedBytes,
-      raftCacheBytesMax: sources.raftCache.capacityBytes,
-    },
+    memory: memoryStatistics(sources),
     log: { ...log.statistics(), ...withoutKeys },
     group: plus(
       isEmpty
@@ -258,6 +245,26 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       holders: treeFigures.flatMap(({ holders }) => holders)
         .sort((left, right) => left.version - right.version),
     },
+  };
+}
+
+/** Returns the sizes of the memtables and caches. */
+export function memoryStatistics(
+  { calls, memory, blockCache, raftCache }: StatisticsSources,
+): MemoryStatistics {
+  return {
+    forwardedBytes: calls.budget?.usedBytes ?? 0,
+    memtableBytes: memory.usedBytes,
+    memtableBytesMax: memory.capacityBytes,
+    frozenBytes: memory.frozenBytes,
+    blockCacheBytes: blockCache.sizeBytes,
+    blockCacheBytesMax: blockCache.capacityBytes,
+    metadataCacheBytes: blockCache.metadata.sizeBytes,
+    metadataCacheBytesMax: blockCache.metadata.capacityBytes,
+    metadataBytes: blockCache.metadata.totalBytes,
+    metadataReloadCount: blockCache.metadata.reloadCount,
+    raftCacheBytes: raftCache.usedBytes,
+    raftCacheBytesMax: raftCache.capacityBytes,
   };
 }
 

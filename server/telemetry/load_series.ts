@@ -44,6 +44,8 @@ export interface LoadSeriesConfig {
   /** Steps that are kept. */
   readonly stepCount: number;
   counts(): LoadCounts;
+  /** Called at the end of each step. */
+  onStep?(): void;
 }
 
 /** Measures the load, step by step, until it is closed. */
@@ -113,6 +115,7 @@ export class LoadSeries {
       },
     });
     if (this.#steps.length > stepCount) this.#steps.shift();
+    this.#config.onStep?.();
   }
 
   #sample() {
@@ -177,15 +180,20 @@ export function loadColumns(
   return { lastStep, columns };
 }
 
+/** Returns the duration that one in a hundred exceeds. */
+export function slowestOfHundred(counts: readonly number[]): number | null {
+  return quantileOf(counts, 0.99);
+}
+
 /**
- * Returns the duration that one in a hundred exceeds, estimated within its bucket; null without any.
+ * Returns a quantile of durations, estimated within its bucket; null without any.
  *
  * @param counts Counts by the bounds of `DurationHistogram`.
  */
-export function slowestOfHundred(counts: readonly number[]): number | null {
+export function quantileOf(counts: readonly number[], quantile: number): number | null {
   const total = counts.reduce((sum, count) => sum + count, 0);
   if (total <= 0) return null;
-  let left = total * 0.99;
+  let left = total * quantile;
   for (const [place, count] of counts.entries()) {
     if (left <= count && count > 0) {
       const low = durationBoundsMs[place - 1] ?? 0;

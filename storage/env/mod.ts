@@ -23,7 +23,7 @@ export {
 export * from "./collections.ts";
 export { DenoDisk, diskSpaceBytes } from "./disk_deno.ts";
 export { inheritOwner } from "./ownership_deno.ts";
-export { MeteredDisk } from "./disk_metered.ts";
+export { type DiskStatistics, MeteredDisk } from "./disk_metered.ts";
 export * from "./duration_histogram.ts";
 export { CodedError, errorText, ignore, ignoring } from "./errors.ts";
 export { readFile, removeQuietly, withFile } from "./files.ts";

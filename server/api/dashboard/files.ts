@@ -30,6 +30,7 @@ import * as modules from "./sources.ts";
 import dataStyle from "./style/data.css" with { type: "text" };
 import frameStyle from "./style/frame.css" with { type: "text" };
 import keysStyle from "./style/keys.css" with { type: "text" };
+import nodesStyle from "./style/nodes.css" with { type: "text" };
 import placesStyle from "./style/places.css" with { type: "text" };
 import tokensStyle from "./style/tokens.css" with { type: "text" };
 import workersStyle from "./style/workers.css" with { type: "text" };
@@ -52,7 +53,16 @@ const texts: Readonly<Record<string, string>> = {
   "index.html": home,
   "logo.svg": logo,
   "style/all.css": minified(
-    [plotStyle, tokensStyle, frameStyle, placesStyle, keysStyle, dataStyle, workersStyle].join(
+    [
+      plotStyle,
+      tokensStyle,
+      frameStyle,
+      placesStyle,
+      nodesStyle,
+      keysStyle,
+      dataStyle,
+      workersStyle,
+    ].join(
       "\n",
     ),
   ),

@@ -49,6 +49,8 @@ export { default as "parts/leases.js" } from "./parts/leases.js" with { type: "t
 export { default as "parts/listing.js" } from "./parts/listing.js" with { type: "text" };
 export { default as "parts/locks.js" } from "./parts/locks.js" with { type: "text" };
 export { default as "parts/new_key.js" } from "./parts/new_key.js" with { type: "text" };
+export { default as "parts/node_actions.js" } from "./parts/node_actions.js" with { type: "text" };
+export { default as "parts/node_comparison.js" } from "./parts/node_comparison.js" with { type: "text" };
 export { default as "parts/node_table.js" } from "./parts/node_table.js" with { type: "text" };
 export { default as "parts/palette.js" } from "./parts/palette.js" with { type: "text" };
 export { default as "parts/query_plan.js" } from "./parts/query_plan.js" with { type: "text" };
@@ -58,6 +60,7 @@ export { default as "parts/requests.js" } from "./parts/requests.js" with { type
 export { default as "parts/ring.js" } from "./parts/ring.js" with { type: "text" };
 export { default as "parts/series.js" } from "./parts/series.js" with { type: "text" };
 export { default as "parts/settings.js" } from "./parts/settings.js" with { type: "text" };
+export { default as "parts/shard_table.js" } from "./parts/shard_table.js" with { type: "text" };
 export { default as "parts/table.js" } from "./parts/table.js" with { type: "text" };
 export { default as "parts/time_slider.js" } from "./parts/time_slider.js" with { type: "text" };
 export { default as "parts/value_view.js" } from "./parts/value_view.js" with { type: "text" };
@@ -67,6 +70,7 @@ export { default as "places/activity.js" } from "./places/activity.js" with { ty
 export { default as "places/backups.js" } from "./places/backups.js" with { type: "text" };
 export { default as "places/cluster.js" } from "./places/cluster.js" with { type: "text" };
 export { default as "places/keys.js" } from "./places/keys.js" with { type: "text" };
+export { default as "places/node.js" } from "./places/node.js" with { type: "text" };
 export { default as "places/overview.js" } from "./places/overview.js" with { type: "text" };
 export { default as "places/query.js" } from "./places/query.js" with { type: "text" };
 export { default as "places/replication.js" } from "./places/replication.js" with { type: "text" };

@@ -244,6 +244,61 @@ export const clusterExamples: Examples = {
       backupVerdict: { state: "healthy", headline: "Up to date", detail: "Fully archived" },
     },
   },
+  getNodes: {
+    url: "/v1/nodes?name=node1",
+    response: {
+      node: "node1",
+      windowMs: 10000,
+      summary: "node1 stands out",
+      nodes: [{
+        name: "node1",
+        role: "data",
+        state: "up",
+        leadsCount: 0,
+        shardCount: 1,
+        findings: [{
+          code: "slow_disk",
+          detail: "Disk syncs take 61 ms, against 1.2 ms on other nodes",
+          nextStep: "Drain the node, and check its disk for other workloads, throttling or errors",
+        }],
+        version: "0.7.0",
+        uptimeMs: 86400000,
+        lagMs: 64,
+        cpu: {
+          coreCount: 4,
+          busyCores: 0.21,
+          threads: [{
+            name: "main",
+            kind: "data",
+            busyRatio: 0.18,
+            waitRatio: 0,
+            delayMs: 2,
+            stopped: false,
+          }],
+        },
+        memory: {
+          residentBytes: 301989888,
+          limitBytes: 2147483648,
+          pressure: false,
+          pools: [{ name: "memtables", usedBytes: 4194304, capacityBytes: 268435456 }],
+        },
+        disk: {
+          readBytesPerSecond: 0,
+          writtenBytesPerSecond: 81920,
+          syncs: { perSecond: 16, count: 160, p50Ms: 75, p99Ms: 99.5, meanMs: 61 },
+        },
+        reads: { perSecond: 120, count: 1200, p50Ms: 0.6, p99Ms: 2.1 },
+        writes: { perSecond: 40, count: 400, p50Ms: 3.4, p99Ms: 9.2 },
+        admission: { queuedCount: 0, shedPerSecond: 0 },
+        locks: {
+          waitsPerSecond: 0,
+          lockedKeyCount: 0,
+          abortsPerSecond: 0,
+          failedChecksPerSecond: 0.2,
+        },
+      }],
+    },
+  },
   getSeries: {
     url: "/v1/series?window=5m",
     response: {

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { EncryptionView, FailurePoint } from "../../node/mod.ts";
 import { failurePointText } from "../../node/definitions.ts";
 import type { AdmissionStatus } from "../../requests/admission/controller.ts";
@@ -15,7 +15,8 @@ import type { ThreadView } from "../../telemetry/advice.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { heldShards, ledShards, threadsOf } from "./members_verb.ts";
-import type { ClusterStatus, MemberRow, Status } from "../support/responses.ts";
+import { findingLine, showComparison, showNode } from "./node_comparison.ts";
+import type { ClusterStatus, MemberRow, Nodes, Status } from "../support/responses.ts";
 import {
   ageText,
   flatten,
@@ -35,6 +36,8 @@ import { ignore, ignoring } from "../../../storage/env/mod.ts";
 
 interface StatusOptions extends ServerVerbOptions {
   readonly all?: boolean;
+  readonly compare?: boolean;
+  readonly node?: string;
   readonly strict?: boolean;
 }
 
@@ -64,14 +67,27 @@ const backupPollCountMax = 40;
 export function defineStatus(command: Command, io: CliIo): void {
   command
     .option("-a, --all", "also show detailed statistics of the contacted node")
-    .option("--strict", "exit with 1 if there is any problem or warning, or the state is unknown");
+    .option("--strict", "exit with 1 if there is any problem or warning, or the state is unknown")
+    .addOption(
+      new Option("--compare", "show the recent load and latency of all nodes side by side")
+        .conflicts(["all", "strict", "node"]),
+    )
+    .addOption(
+      new Option("--node <name>", "show the threads, memory, disk, latency and locks of one node")
+        .conflicts(["all", "strict"]),
+    );
   withServer(command, [
     "status",
     "status --all --url https://10.0.0.1:4512",
+    "status --compare",
+    "status --node node2",
     "status --strict || echo unhealthy",
     "status --output json | jq .nodes",
   ]);
-  command.action((options: StatusOptions) => runStatus(io, options));
+  command.action((options: StatusOptions) => {
+    if (options.node !== undefined) return showNode(io, { ...options, node: options.node });
+    return options.compare === true ? showComparison(io, options) : runStatus(io, options);
+  });
 }
 
 async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
@@ -112,7 +128,14 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       sizeBytes: found === undefined ? null : dataSizeBytes(found),
     };
   }));
-  const overview = await overviewOf(client, options);
+  const [overview, comparison] = await Promise.all([
+    overviewOf(client, options),
+    // A node of release 0.6.0 lacks the route.
+    client.json<Partial<Nodes>>("/v1/nodes").catch(ignore(CliError)),
+  ]);
+  // The table and the problems already name the nodes that are down.
+  const findings = comparison?.nodes?.filter(({ state }) => state !== "down")
+    .flatMap(({ name, findings = [] }) => findings.map((finding) => ({ node: name, ...finding })));
   const { verdict, problems, standby, standbys, unlistedClusters, cannotLose } = overview;
   const { leaders } = cluster;
   const checkStrictly = async (): Promise<void> => {
@@ -122,7 +145,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     }
   };
   if (options.output === "json") {
-    const health = { verdict, problems: problems ?? null, cannotLose, standbys };
+    const health = { verdict, problems: problems ?? null, cannotLose, standbys, findings };
     await printJson(io, { ...status, nodes, leaders, ...health });
     if (options.strict === true) await checkStrictly();
     return;
@@ -179,6 +202,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       : `use the token ${visible(etcdDefaultToken)} (--etcd-default-token)`;
     await io.write(`${name}: etcd clients without credentials ${access}\n`);
   }
+  for (const finding of findings ?? []) await io.write(findingLine(finding.node, finding));
   if (standbys === null) await io.write("standbys: unknown, because no node could list them\n");
   for (const one of standbys ?? []) await io.write(`${visible(standbyText(one))}\n`);
   for (const detail of unlistedClusters ?? []) {

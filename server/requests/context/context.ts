@@ -11,6 +11,7 @@ import type {
   Fencing,
   LinkAdmin,
   Node,
+  NodeActivity,
   PeerChannel,
   Scratch,
   SnapshotHold,
@@ -24,6 +25,7 @@ import type {
 import {
   type Clock,
   type Disk,
+  type DiskStatistics,
   invariant,
   type Logger,
   type Random,
@@ -93,6 +95,8 @@ export interface NodeView {
   scratch(): Scratch;
   /** Returns numbers in nested objects, for `/metrics` and `/v1/status`. */
   statistics(): object;
+  /** Returns the statistics that are cheap enough to sample continuously. */
+  activity?(): NodeActivity & { readonly disk: DiskStatistics };
   /** The state of the node's certificates. Only the main thread has it. */
   readonly certificates?: Pick<CertificateHealth, "problems" | "warningMs">;
   /** Returns why the certificate of a disconnected member is not valid now, if that is known. */

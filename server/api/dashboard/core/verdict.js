@@ -12,6 +12,13 @@ export const missingVerdict = {
   detail: "The responding node runs an older release. Reload the page",
 };
 
+/** Replaces the last verdict of a node that has stopped responding. */
+export const outdatedVerdict = ({ node }) => ({
+  state: "unknown",
+  headline: "Health unknown",
+  detail: `${node} does not respond, so the figures below are out of date`,
+});
+
 /** Returns `good`, `warning` or `critical`. */
 export const toneOf = ({ state }) => ({ healthy: "good", unknown: "warning" })[state] ?? state;
 

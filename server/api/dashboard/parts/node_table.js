@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { useAnswer } from "../core/live.js";
 import { linkTo } from "../core/place.js";
 import { fullness } from "../core/verdict.js";
 import { htm } from "../core/view.js";
@@ -32,15 +33,20 @@ export function DiskBar({ disk }) {
   return htm`<${Bar} parts=${parts} whole=${disk.totalBytes} label=${label} />`;
 }
 
-function describe({ role, zone, draining, threadCount }) {
+function describe({ role, zone, draining, threadCount, isOutdated }) {
   const threads = threadCount && `${threadCount} data threads`;
   const words = [role !== "data" && role, threads, zone && `zone ${zone}`, draining && "draining"];
+  if (isOutdated) words.push("state unknown");
   return words.filter(Boolean).map((word) => ` ${word}`).join(",");
 }
 
-const showName = (node) => htm`<i class=${`dot ${node.alive ? "" : "away"}`} />
-    <a href=${linkTo("cluster", node.name)}><b>${node.name}</b></a>
-    <span class="soft small wide">${describe(node)}</span>`;
+export const NodeLink = ({ name }) =>
+  htm`<a class="link" href=${linkTo("cluster", name)}><b>${name}</b></a>`;
+
+const showName = (node) => htm`<i class=${`dot ${node.alive && !node.isOutdated ? "" : "away"}`} />
+    <${NodeLink} name=${node.name} />
+    <span class="soft small">${describe(node)}</span>
+    ${node.finding && htm`<div class="warning small">${node.finding.detail}</div>`}`;
 
 function showDisk(node) {
   if (!node.alive) {
@@ -56,15 +62,17 @@ const showLead = (node) =>
   node.alive && node.shardCount > 0 && htm`${count(node.leadsCount)}<span
   class="soft"> of ${count(node.shardCount)}</span>`;
 
-const columns = [
+const nameColumns = [
   { title: "Node", show: showName },
   figures("Leads", showLead),
   figures("Lag", (node) => node.alive && duration(node.lagMs)),
+];
+const loadColumns = [
   figures("Reads/s", (node) => node.alive && count(node.getsPerSecond), "wide"),
   figures("Writes/s", (node) => node.alive && count(node.putsPerSecond), "wide"),
   figures("CPU", (node) => node.alive && percent(node.cpuRatio), "wide"),
-  { title: "Disk", show: showDisk },
 ];
+const diskColumn = { title: "Disk", show: showDisk };
 
 const versionColumn = {
   title: "Version",
@@ -73,14 +81,27 @@ const versionColumn = {
     version ? `${version}${protocol ? `, protocol ${protocol}` : ""}` : unknown,
 };
 
-const urgency = (node) => (node.alive ? (node.lagMs > 1000 ? 1 : 2) : 0);
+const urgency = (node) => (node.alive ? (node.finding ? 1 : 2) : 0);
 
-/** The `most` urgent nodes; the others are counted. */
-export function NodeTable({ nodes, most = Infinity, hasVersions = false }) {
-  const shown = nodes.toSorted((a, b) => urgency(a) - urgency(b)).slice(0, most);
+/**
+ * The `most` urgent nodes; the others are counted. With `hasVersions`, versions replace the load and
+ * the findings, for a page that compares the nodes itself.
+ */
+export function NodeTable({ nodes, most = Infinity, hasVersions = false, isOutdated = false }) {
+  const { value, problem } = useAnswer(hasVersions || nodes.length < 2 ? null : "/v1/nodes", 5000);
+  const compared = isOutdated || problem ? [] : value?.nodes ?? [];
+  const findingOf = ({ name }) =>
+    compared.find((node) => node.name === name && node.state !== "down")?.findings[0];
+  const columns = hasVersions
+    ? [...nameColumns, diskColumn, versionColumn]
+    : [...nameColumns, ...loadColumns, diskColumn];
+  const shown = nodes.map((node) => ({ ...node, isOutdated, finding: findingOf(node) })).toSorted((
+    a,
+    b,
+  ) => urgency(a) - urgency(b)).slice(0, most);
   const rest = nodes.length - shown.length;
   return htm`
-    <${Table} columns=${hasVersions ? [...columns, versionColumn] : columns} rows=${shown}
+    <${Table} columns=${columns} rows=${shown}
       nameOf=${(node) => node.name} />
     ${
       rest > 0 && htm`<p class="rest">

@@ -14,6 +14,14 @@ const size = 340, centre = size / 2, outermost = 162;
 /** From here on, a ring for each node would be too thin to read. */
 export const nodeCountMax = 5;
 
+const plateCountMax = 64;
+
+/** Returns the path of the map for a ring, which always covers all shards. */
+export const ringPath = ({ nodes, shards }) =>
+  nodes.length <= nodeCountMax && shards.count <= plateCountMax
+    ? `/v1/shards?limit=${plateCountMax}`
+    : "/v1/shards?bins=120";
+
 /** The hash as a turn of the circle, from 0 to 1. */
 const turnOf = (hash) => hash / 2 ** 32;
 
@@ -46,7 +54,7 @@ function step(event, index) {
 }
 
 /** A ring for each node, with room at the top for their names. */
-function Plates({ shards, nodes, chosen, choose, highlight }) {
+function Plates({ shards, nodes, chosen, choose }) {
   const seam = 0.13, thickness = Math.min(26, 84 / nodes.length);
   const radiusOf = (track) => outermost - track * (thickness + 3);
   const plateOf = (shard) => (copy) => {
@@ -55,8 +63,7 @@ function Plates({ shards, nodes, chosen, choose, highlight }) {
     const state = stateOf(shard, copy);
     const inner = outer - thickness * (state === "lagging" ? 0.5 : 1);
     const [from, to] = [shard.start, shard.end].map((hash) => turnOf(hash) * (1 - seam));
-    const kind = `plate ${state} ${highlight && highlight !== name ? "dim" : ""}`;
-    return htm`<path class=${kind} d=${piece(inner, outer, from, to)} />`;
+    return htm`<path class=${`plate ${state}`} d=${piece(inner, outer, from, to)} />`;
   };
   return htm`<g class="plates">
     ${
@@ -120,7 +127,7 @@ function describe(shard) {
 }
 
 /** `map` is an answer of `GET /v1/shards`, with `bins` or with `shards`. */
-export function Ring({ map, nodes, copies, highlight }) {
+export function Ring({ map, nodes, copies }) {
   const [chosen, choose] = useState(null);
   const current = chosen && map.shards?.find((shard) => shard.id === chosen.id);
   const lines = current ? describe(current) : [
@@ -134,7 +141,7 @@ export function Ring({ map, nodes, copies, highlight }) {
     <svg class="ring" viewBox=${`0 0 ${size} ${size}`} role="group" aria-label="The hash ring">
       ${
         map.bins ? htm`<${Bins} bins=${map.bins} />` : htm`<${Plates} shards=${map.shards}
-        nodes=${nodes} chosen=${current} choose=${choose} highlight=${highlight} />`
+        nodes=${nodes} chosen=${current} choose=${choose} />`
       }
       ${line(0, -6, "middle")}${line(1, 13)}${line(2, 29)}
     </svg>

@@ -8,7 +8,7 @@ import { htm } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
 import { placeNames } from "../core/place.js";
 import { maySome } from "../core/rights.js";
-import { answerQuestions, missingVerdict, toneOf } from "../core/verdict.js";
+import { answerQuestions, missingVerdict, outdatedVerdict, toneOf } from "../core/verdict.js";
 import { count, duration, tick } from "../core/words.js";
 import { Chart } from "../parts/chart.js";
 import { Command } from "../parts/command.js";
@@ -16,10 +16,13 @@ import { ConflictNotice } from "../parts/conflicts.js";
 import { Events } from "../parts/events.js";
 import { Section } from "../parts/heading.js";
 import { NodeTable } from "../parts/node_table.js";
-import { nodeCountMax, Ring } from "../parts/ring.js";
+import { Ring, ringPath } from "../parts/ring.js";
 import { FailureChart, leaderMarks, useSeries } from "../parts/series.js";
 
-function Verdict({ overview: { verdict = missingVerdict } }) {
+function Verdict({ overview }) {
+  const verdict = overview.isOutdated
+    ? outdatedVerdict(overview)
+    : overview.verdict ?? missingVerdict;
   return htm`<div class="headline" role="status">
     <h1><i class=${`dot ${toneOf(verdict)}`} />${verdict.headline}</h1>
     <p>${verdict.detail}.</p>
@@ -113,8 +116,7 @@ function FirstSteps({ overview }) {
 
 export function Overview({ overview, who, isAdmin }) {
   const { nodes, problems, shards } = overview;
-  const shape = nodes.length <= nodeCountMax ? "limit=64" : "bins=120";
-  const { value: map } = useAnswer(`/v1/shards?${shape}`, 5000);
+  const { value: map } = useAnswer(ringPath(overview), 5000);
   const { value: happened } = useAnswer(isAdmin ? "/v1/events?limit=100" : null, 5000);
   const events = happened?.events ?? [];
   const isEmpty = !overview.standby && map?.shards?.every(({ sizeBytes }) => sizeBytes === 0);
@@ -126,7 +128,9 @@ export function Overview({ overview, who, isAdmin }) {
     <div class="columns">
       ${isEmpty ? htm`<${FirstSteps} overview=${overview} />` : htm`<${Load} events=${events} />`}
       <div>${map && htm`<${Ring} map=${map} nodes=${nodes} copies=${shards.copies} />`}</div>
-      <${Section} title="Nodes"><${NodeTable} nodes=${nodes} most=${5} /><//>
+      <${Section} title="Nodes">
+        <${NodeTable} nodes=${nodes} most=${5} isOutdated=${overview.isOutdated} />
+      <//>
       ${
         isAdmin && htm`<${Section} title="Recent events" end=${htm`<a href="#/activity">All</a>`}>
         <${Events} events=${events} most=${5} />

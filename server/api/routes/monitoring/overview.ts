@@ -21,6 +21,7 @@ import { word } from "../../../formats/fields.ts";
 import { described, listSchema, nullable, objectSchema } from "../../../formats/schemas.ts";
 import { linksInTime } from "../admin/links.ts";
 import { memberVersion, memberVersionProperties } from "../admin/member_versions.ts";
+import { ActivityMeter } from "./node_activity.ts";
 import { credentialFigures, credentialsInUse } from "./overview_credentials.ts";
 import {
   type DiskFigures,
@@ -111,15 +112,17 @@ export type ClusterSurvey = ReturnType<typeof clusterSurvey>;
 export function clusterSurvey(server: RequestServer) {
   const { context } = server;
   const { closing } = context;
-  const series = seriesOf(server);
+  const activity = new ActivityMeter(server);
+  const series = seriesOf(server, () => activity.sample());
   const closeAll = () => Object.values(series).forEach((one) => one.close());
   if (closing.aborted) closeAll();
   else closing.addEventListener("abort", closeAll, { once: true });
 
   const disk = diskMeter(context);
-  const figures = new NodeQuestion<null, NodeFigures>(context, {
+  const figures = new NodeQuestion<{ readonly wantsActivity: true } | null, NodeFigures>(context, {
     kind: "figures",
-    answer() {
+    async answer(question) {
+      const report = question?.wantsActivity ? await activity.report() : undefined;
       const last = series["5m"].steps.at(-1);
       const own = figuresOf(context, {
         // Only the charts need the failures.
@@ -127,7 +130,7 @@ export function clusterSurvey(server: RequestServer) {
         disk: disk(),
         quotas: server.quotas.uses,
       });
-      return { ...own, credentials: credentialFigures(credentialsInUse(server)) };
+      return { ...own, activity: report, credentials: credentialFigures(credentialsInUse(server)) };
     },
   });
   const loads = new NodeQuestion<WindowName, readonly Load[]>(context, {
@@ -155,7 +158,7 @@ export function clusterSurvey(server: RequestServer) {
       backupVerdict: backupVerdict({ ...found, awaitedBackup }),
     };
   }
-  return { overview, loads };
+  return { overview, figures, loads };
 }
 
 /** Routes of the state of the whole cluster. */
@@ -316,7 +319,10 @@ function diskMeter({ clock, cluster, node }: AppContext): () => DiskFigures | nu
   };
 }
 
-function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries>> {
+function seriesOf(
+  server: RequestServer,
+  onStep: () => void,
+): Readonly<Record<WindowName, LoadSeries>> {
   const counts = () => {
     const { user, system } = process.cpuUsage();
     return {
@@ -329,7 +335,7 @@ function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries
   };
   const { clock } = server.context;
   return {
-    "5m": new LoadSeries({ clock, counts, ...windows["5m"] }),
+    "5m": new LoadSeries({ clock, counts, onStep, ...windows["5m"] }),
     "1h": new LoadSeries({ clock, counts, ...windows["1h"] }),
   };
 }

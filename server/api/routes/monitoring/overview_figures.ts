@@ -13,6 +13,7 @@ import type { AppContext, NodeView } from "../../../requests/context/context.ts"
 import type { CredentialExpiry } from "../../../telemetry/credential_expiry.ts";
 import type { Load } from "../../../telemetry/load_series.ts";
 import { productVersion } from "../../../formats/version.ts";
+import type { ActivityReport } from "./node_activity.ts";
 import { type PeerFigures, peerFigures } from "./overview_peers.ts";
 import { described, objectSchema } from "../../../formats/schemas.ts";
 import type { TypeOf } from "../../../formats/schema_types.ts";
@@ -53,6 +54,8 @@ export interface NodeFigures extends PeerFigures {
   readonly isMetaLeader: boolean;
   readonly lagMs: number | null;
   readonly load: Load | null;
+  /** Only on request, and absent before release 0.7.0. */
+  readonly activity?: ActivityReport;
   readonly disk: DiskFigures | null;
   readonly archives: readonly ArchiveFigures[];
   /** Reasons why somebody should look at the node. */

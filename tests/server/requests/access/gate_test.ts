@@ -109,6 +109,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
       "shards/map",
       "overview",
       "series",
+      "nodes",
       "hot",
       "top",
     ]
@@ -566,6 +567,7 @@ Deno.test("a tenant uses the command line and Deno KV through a router, and sees
         "lock shop/nightly -- true",
         "elect shop/leader -- true",
         "status --all",
+        "status --compare",
         "members",
         "shards",
         "hot",

@@ -84,6 +84,7 @@ const answers: [string, string, string, unknown?][] = [
   ["Status", "GET", "/v1/status"],
   ["Cluster", "GET", "/v1/cluster"],
   ["Overview", "GET", "/v1/overview"],
+  ["Nodes", "GET", "/v1/nodes"],
   ["Series", "GET", "/v1/series"],
   ["Requests", "GET", "/v1/admin/requests"],
   ["Top", "GET", "/v1/top"],
