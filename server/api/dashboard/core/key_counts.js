@@ -31,7 +31,7 @@ export async function countKeys(range) {
 }
 
 /** Returns the pause before a folder is counted again. */
-export const recountPauseMs = ({ tookMs, isLowerBound, openCount }) =>
+export const recountPauseMs = ({ tookMs, isLowerBound = false, openCount }) =>
   Math.max(isLowerBound ? lowerBoundRecountMsMin : recountMsMin, tookMs * openCount / busyRatioMax);
 
 /** Returns `{ count, isLowerBound }`, `{ problem }`, or `{}` until the first result. With `isLive` it recounts. */
@@ -50,8 +50,9 @@ export function useKeyCount(range, isLive) {
       last = await counting.catch((problem) => ({ problem }));
       if (isOver) return;
       setState({ range, ...last });
-      const isDenied = [401, 403].includes(last.problem?.status);
-      if (!isDenied && (isLive || last.problem)) {
+      const problem = "problem" in last ? last.problem : undefined;
+      const isDenied = [401, 403].includes(problem?.status);
+      if (!isDenied && (isLive || problem)) {
         plan(recountPauseMs({ ...last, tookMs: performance.now() - startMs, openCount }));
       }
     };

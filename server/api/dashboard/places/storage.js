@@ -53,7 +53,7 @@ function Prefixes({ job, count }) {
     return htm`<${Bar} parts=${parts} whole=${whole} label=${bytes(sizeOf(prefix))} />`;
   };
   const showName = (prefix) => htm`<a class="mono"
-      href=${linkTo("keys", prefix.prefix ?? "", { folder: prefix.prefix?.endsWith("/") })}>${
+      href=${linkTo("keys", prefix.prefix ?? "", { folder: /[/:]$/.test(prefix.prefix) })}>${
         textOf(prefix) || "all others"
       }</a>`;
   const columns = [

@@ -12,7 +12,7 @@ async function countPages(sizes: readonly number[]): Promise<[unknown, number]> 
     }));
   const globals = { fetch, location: { hash: "" }, sessionStorage: { getItem: () => null } };
   for (const [name, value] of Object.entries(globals)) {
-    const before = Object.getOwnPropertyDescriptor(globalThis, name)!;
+    const before = Object.getOwnPropertyDescriptor(globalThis, name) ?? { value: undefined };
     stack.defer(() => void Object.defineProperty(globalThis, name, before));
     Object.defineProperty(globalThis, name, { value, configurable: true });
   }
