@@ -251,7 +251,7 @@ class MemoryStore {
       };
     }
     const { revertTo, ...options } = JSON.parse(body);
-    const earlier = this.#log.stateAt(versionAt(revertTo)).values.get(key);
+    const earlier = this.#log.valueAt(key, versionAt(revertTo));
     if (earlier === undefined) throw missing();
     const lifetime = revertedLifetime({ key, earlier, current: this.#values.get(key) }, options);
     const ifMatch = headers.get("if-match")?.replaceAll('"', "");

@@ -39,8 +39,32 @@ export async function entryAt(
   const start = nameOf(key);
   const { at, maxStaleness } = options;
   const query = { start, end: `${start}\0`, at: momentOf(at), maxStaleness };
-  const { entries: [found] } = await ask(connection, query, options);
+  const found = await ask(connection, query, options).then(
+    ({ entries }) => entries[0],
+    async (error) => {
+      const isVacuumed = error?.problem?.code === "version_vacuumed";
+      const listed = isVacuumed && await listedValue(connection, start, options);
+      if (!listed) throw error;
+      return { ...listed, key: start };
+    },
+  );
   return found && await entryOf(key, found, connection.json);
+}
+
+/** Finds the version `options.at` in a key's history, which has values from before the retention period. */
+async function listedValue(
+  connection: Connection,
+  key: string,
+  { at, signal, timeout }: Getting,
+): Promise<Shown | undefined> {
+  const version = String(momentOf(at));
+  if (!/^[\da-f]{16}0000$/.test(version) || !isPathKey(key)) return undefined;
+  const before = (BigInt(`0x${version}`) + 0x10000n).toString(16).padStart(20, "0");
+  // Old versions never change, so any replica will do.
+  const options = { signal, timeout, limit: 1, before, maxStaleness: "any" } as const;
+  const { value: page } = await historyPages(connection, key, options).next();
+  return (page as HistoryPage).versions
+    .find(({ op, versionstamp }) => op === "set" && versionstamp === version);
 }
 
 /** Lists the retained versions of a key, newest first. */
@@ -82,10 +106,10 @@ export async function* historyOf(
 async function* historyPages(
   connection: Connection,
   key: string,
-  options: Parameters<typeof historyOf>[2],
+  options: Parameters<typeof historyOf>[2] & { readonly before?: string },
 ): AsyncGenerator<HistoryPage> {
   const { maxStaleness, values } = options;
-  let cursor: string | null | undefined;
+  let cursor: string | null | undefined = options.before;
   for (let left = options.limit ?? Infinity; left > 0 && cursor !== null;) {
     const query = { cursor, values, maxStaleness, limit: Math.min(left, 100) };
     const page: HistoryPage = await connection
@@ -135,9 +159,13 @@ export async function revert(
   return versionstamp;
 }
 
+/** `fetch` would resolve a dot segment to another path. */
+function isPathKey(key: string): boolean {
+  return typeof key === "string" && !/^\.{0,2}$|\p{Cs}/u.test(key);
+}
+
 function historyPath(key: string): string {
-  // `fetch` would resolve a dot segment to another path.
-  if (typeof key !== "string" || /^\.{0,2}$|\p{Cs}/u.test(key)) {
+  if (!isPathKey(key)) {
     throw new AnkyloError("invalid", `Cannot use the key ${JSON.stringify(key)} in a URL`);
   }
   return `/v1/history/${encodeURIComponent(key)}`;

@@ -79,6 +79,12 @@ export class CommitLog {
     return state.after(state.expiriesBy(Date.parse(timeOf(version))));
   }
 
+  /** Returns a key's value at a version, which may be forgotten if the history lists it. @throws {AnkyloError} */
+  valueAt(key: string, version: string): Stored | undefined {
+    const listed = this.#revisionsOf(key).get(version)?.after;
+    return typeof listed === "object" ? listed : this.stateAt(version).values.get(key);
+  }
+
   /** Returns the newest versions of a key before a cursor, as `/v1/history` shows them. */
   historyOf(
     key: string,

@@ -3,7 +3,8 @@
  *
  * Versions below the key's horizon may be there on one replica and gone on another. So the history
  * shows all versions above the horizon and the newest at or below it. If a rule keeps a number of
- * versions, it shows that many.
+ * versions, it shows that many. A deletion at or below the horizon is shown only above such a version: VACUUM may
+ * have dropped any other.
  *
  * The tree has no entry for an expiry: it is told from the value, which names the version. A drop is told from the
  * catalog. Once the horizon has passed it, nothing before it is shown: no rule keeps that.
@@ -147,6 +148,8 @@ class HistoryWalk {
   #hasPassedHorizon = false;
   #hasPassedCount = false;
   #sizeBytes = 0;
+  /** A deletion or expiry at or below the horizon, which is shown only if the value that it ended is. */
+  #pendingEnd: StoredVersion | undefined;
 
   constructor(treeKey: string, options: HistoryOptions, horizons: Horizons) {
     this.#options = options;
@@ -174,19 +177,29 @@ class HistoryWalk {
     if (entry.source !== expiredTombstone && entry.source !== dropEntry.source) this.#seenCount++;
     this.#hasPassedHorizon ||= entry.version <= this.#horizon;
     this.#hasPassedCount ||= entry.version <= this.#countedFrom;
-    const { before, limit, withoutValues, sizeBytesMax = sizeBytesDefault } = this.#options;
-    const isUncertain = entry.kind === EntryKind.tombstone && entry.version <= this.#horizon;
-    if (isUncertain || (before !== undefined && entry.version >= before)) return true;
-    const sizeBytes = withoutValues === true ? 0 : entry.valueEnd - entry.valueStart;
-    const isFull = this.versions.length === limit ||
-      (this.versions.length > 0 && this.#sizeBytes + sizeBytes > sizeBytesMax);
-    if (isFull) {
-      this.hasMore = true;
-      return false;
+    const { before = Infinity, withoutValues = false } = this.#options;
+    if (entry.version >= before) return true;
+    if (entry.kind === EntryKind.tombstone && entry.version <= this.#horizon) {
+      this.#pendingEnd = keyVersion(entry, true);
+      return true;
     }
+    if (this.#pendingEnd !== undefined) {
+      if (!this.#hasRoom(0)) return false;
+      this.versions.push(this.#pendingEnd);
+      this.#pendingEnd = undefined;
+    }
+    const sizeBytes = withoutValues ? 0 : entry.valueEnd - entry.valueStart;
+    if (!this.#hasRoom(sizeBytes)) return false;
     this.#sizeBytes += sizeBytes;
-    this.versions.push(keyVersion(entry, withoutValues === true));
+    this.versions.push(keyVersion(entry, withoutValues));
     return true;
+  }
+
+  #hasRoom(sizeBytes: number): boolean {
+    const { limit, sizeBytesMax = sizeBytesDefault } = this.#options;
+    this.hasMore = this.versions.length === limit ||
+      (this.versions.length > 0 && this.#sizeBytes + sizeBytes > sizeBytesMax);
+    return !this.hasMore;
   }
 }
 

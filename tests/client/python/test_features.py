@@ -6,7 +6,7 @@ import httpx
 
 import ankylo
 from ankylo import ConflictError, InvalidError
-from node import LossyTransport, NodeTest, take
+from node import LossyTransport, NodeTest, take, until
 
 
 class Documents(NodeTest):
@@ -82,6 +82,23 @@ class Documents(NodeTest):
         self.assertRaises(InvalidError, db.get, key, at=datetime.now())
         db.revert(key, versions[5])
         self.assertEqual([one.value for one in db.history(key, limit=2)], [5, None])
+
+    def test_a_listed_version_from_before_the_retention(self):
+        db, key, prefix = self.db, self.key, self.prefix
+        erased, listed = db.set(key, "secret"), db.set(key, "right")
+        rule = {"prefix": key}
+        db.request("PUT", "/v1/admin/retention", query=rule, body={"retention": "0s"})
+        self.addCleanup(db.request, "DELETE", "/v1/admin/retention", query=rule)
+
+        def has_aged():
+            db.add(f"tick/{prefix}")
+            return db.request("GET", f"/v1/history/{key}")["oldest"] > listed
+
+        until(has_aged)
+        self.assertEqual(db.get_entry(key, at=listed), db.get_entry(key))
+        self.assertRaises(ankylo.GoneError, db.get, key, at=erased)
+        self.assertRaises(ankylo.GoneError, db.revert, key, erased)
+        self.assertEqual(db.revert(key, listed), db.get_entry(key).version)
 
     def test_indexes(self):
         db, prefix, keys = self.db, self.prefix, self.fill(2)

@@ -5,6 +5,11 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
+import {
+  isVacuumed,
+  lastVersionOf,
+  listedValue,
+} from "../../../server/api/routes/keys/listed_versions.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { KeyVersion } from "../../../sharding/shard/api/database.ts";
 import { lineOf, modelValue } from "../checkers/model.ts";
@@ -72,6 +77,27 @@ export async function readHistory(stage: ClientStage): Promise<void> {
   };
   const found = await node.database.history(key, { ...node.deadline(), ...options });
   notes.histories.push({ key, options, found, now: stage.versionBound() });
+  const aged = found.versions.findLast(({ kind, version }) =>
+    kind === "set" && version < found.oldestVersion
+  );
+  if (aged !== undefined) await readListed(stage, key, aged.version);
+}
+
+/** Reads a listed value where a revert would. It must be found, unless VACUUM has removed it from the list. */
+async function readListed({ node }: ClientStage, key: string, version: number): Promise<void> {
+  const { database } = node;
+  const wanted = () => ({ key, version, ...node.deadline() });
+  const at = await lastVersionOf(database, wanted());
+  try {
+    const { value } = await database.get(key, { ...node.deadline(), at });
+    equal(value?.version, version, `the listed value of ${key}, read at ${at}`);
+  } catch (error) {
+    if (!isVacuumed(error)) throw error;
+    // The value of a key that has not changed since is found at a later version.
+    const isElsewhere = await lastVersionOf(database, wanted()) > at;
+    const isGone = await listedValue(database, wanted()) === undefined;
+    ok(isElsewhere || isGone, `version ${version} of ${key} is listed, but unreadable at ${at}`);
+  }
 }
 
 /** Runs a read; notes that what it wanted was vacuumed. */
@@ -141,25 +167,25 @@ function checkHistory(
   for (const [index, { version }] of versions.entries()) {
     ok(version < (versions[index - 1]?.version ?? before), `${where} is out of order`);
   }
-  // Whether a deletion below the horizon is still there depends on VACUUM, so it is not told of.
-  const toldOf = (one: ModelEntry | undefined) => {
-    while (one !== undefined && one.value === undefined && one.version <= oldestVersion) {
-      one = one.before;
-    }
-    return one;
-  };
-  let entry = toldOf(timeline.model.entry(key, Math.min(found.version, before - 1)));
+  let entry = timeline.model.entry(key, Math.min(found.version, before - 1));
   for (const [index, one] of versions.entries()) {
-    ok(one.kind === "set" || one.version > oldestVersion, `${where} tells of a removal`);
+    // Whether a deletion below the horizon is still there depends on VACUUM, unless the value before it is kept.
+    const endsValue = index + 1 < versions.length ? versions[index + 1].kind === "set" : hasMore;
+    ok(
+      one.kind === "set" || one.version > oldestVersion || endsValue,
+      `${where} tells of a removal`,
+    );
     if (one.kind === "expire") continue;
     deepEqual(keyVersionLine(key, one), entryLine(key, entry, withoutValues), where);
     // An expiry comes before its value.
     const newer = versions[index - 1];
     const expiry = entry && expiryIn(timeline.model, key, entry);
-    const isTold = expiry !== undefined && expiry > oldestVersion && expiry < before &&
-      expiry <= found.version;
+    const isTold = expiry !== undefined && expiry < before && expiry <= found.version;
     equal(newer?.kind === "expire" ? newer.version : undefined, isTold ? expiry : undefined, where);
-    entry = toldOf(entry?.before);
+    entry = entry?.before;
+  }
+  while (entry !== undefined && entry.value === undefined && entry.version <= oldestVersion) {
+    entry = entry.before;
   }
   // `entry` is the newest that was not told.
   if (hasMore || entry === undefined) return;

@@ -12,8 +12,9 @@ from .clock import Duration, wall_time
 from .commit import Atomic, Held, set_mutation
 from .connection import Connection
 from .delivery import Job
-from .errors import InvalidError
-from .history import Revision, history_of
+from .errors import GoneError, InvalidError
+from .failures import has_code
+from .history import Revision, history_of, listed_entry
 from .indexes import Index, create_index, drop_index, list_indexes
 from .key_calls import KeyCalls
 from .lease import Lease
@@ -80,7 +81,14 @@ class Database:
             return self._connection.codec.entry(found) if found["status"] == 200 else None
         if max_staleness is not None or not text(key):
             raise InvalidError("Cannot combine at with max_staleness or an empty key")
-        page = await self.page(start=key, end=key + "\0", at=at)
+        try:
+            page = await self.page(start=key, end=key + "\0", at=at)
+        except GoneError as error:
+            if has_code(error, "version_vacuumed") and (
+                listed := await listed_entry(self._connection, key, at)
+            ):
+                return listed
+            raise
         return page.entries[0] if page.entries else None
 
     async def get_many(

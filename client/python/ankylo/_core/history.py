@@ -1,6 +1,7 @@
 """The earlier versions of a key."""
 
 import math
+import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import datetime
@@ -10,7 +11,7 @@ from .call import Request, send
 from .connection import Connection
 from .errors import AnkyloError
 from .failures import has_code
-from .values import value_of
+from .values import Entry, value_of
 from .wire import path_of, text, time_of
 
 
@@ -45,3 +46,17 @@ async def history_of(
             yield Revision(one["op"], value, version, time, one.get("token"), one.get("label"))
         cursor = page["cursor"]
         left = left - len(page["versions"]) if cursor else 0
+
+
+async def listed_entry(connection: Connection, key: str, version: object) -> Entry | None:
+    """Find a version in a key's history, which has values from before the retention period."""
+    if not isinstance(version, str) or not re.fullmatch("[0-9a-f]{16}0000", version):
+        return None
+    # Old versions never change, so any replica will do.
+    cursor = f"{int(version, 16) + 0x10000:020x}"
+    path = path_of("history", text(key), cursor=cursor, limit=1, consistency="eventual")
+    page = await send(connection, Request("GET", path, "versions"))
+    for one in page["versions"]:
+        if one["op"] == "set" and one["versionstamp"] == version:
+            return connection.codec.entry({**one, "key": key})
+    return None

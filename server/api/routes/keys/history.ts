@@ -12,7 +12,7 @@ import {
   ShardError,
   type StoredValue,
 } from "../../../node/mod.ts";
-import { ignore, mapInSteps, type Steps, sumBy } from "../../../../storage/env/mod.ts";
+import { mapInSteps, type Steps, sumBy } from "../../../../storage/env/mod.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
 import {
   answerInSlices,
@@ -72,13 +72,22 @@ import {
 } from "../../../formats/times.ts";
 import { type ValueRefusal, valueRefusal } from "../../../formats/value_refusals.ts";
 import { runCommand } from "./commands.ts";
-import { belongsToJob, revertJob, roleAt } from "../queues/job_revert.ts";
+import { belongsToJob, revertJob, type Rewrite, roleAt } from "../queues/job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
+import { lastVersionOf } from "./listed_versions.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import type { TypeOf } from "../../../formats/schema_types.ts";
 
 const pathPrefix = "/v1/history/";
 const revertFields = { revertTo: required(givenMoment), ttl, keepTtl: boolean, keepLease: boolean };
+
+type RevertChoices = Omit<ValuesOf<typeof revertFields>, "revertTo">;
+
+/** The value of a key at a version, or the error if that version no longer exists. */
+interface OldValue {
+  readonly value?: StoredValue;
+  readonly loss?: ShardError;
+}
 
 export const historySchema = objectSchema("History", {
   ...keyProperties,
@@ -181,57 +190,80 @@ export const historyRoutes = tagged("Keys", [
       const condition = readCondition(exchange) ?? await dateCondition(exchange, key);
       const { form, bytes, value } = await exchange.readMessage();
       const { revertTo, ...choices } = readFields(revertFields, value);
-      const { keepTtl, keepLease } = choices;
-      if (keepTtl && choices.ttl !== undefined) {
+      if (choices.keepTtl && choices.ttl !== undefined) {
         throw unreadable({ field: "keepTtl" }, "it cannot be combined with ttl");
       }
-      const toVersion = moment.parse(revertTo.text, exchange.context.node) ?? revertTo.micros;
+      const version = moment.parse(revertTo.text, exchange.context.node) ?? revertTo.micros;
       // A version ahead of the clock is refused: the newest one would stand in for it.
-      const { deadlineMs } = exchange;
-      await exchange.context.database.reach(toVersion, { deadlineMs });
-      const isRequired = keepLease === true || keepTtl === true;
-      const old = await valueAt(exchange, key, { at: toVersion, isRequired });
-      const { ttlMicros, reason } = lifetimeOf(old, choices, exchange.context.database.versionNow);
-      const refusal = reason && valueRefusal(reason, key);
-      // The `revert` command always detaches. Old versions never change, so a put of this one is as atomic.
-      const attached = keepLease && old?.lease !== undefined &&
-        { bytes: old.bytes, contentType: old.contentType, ttlMicros, lease: old.lease };
-      const guards = { keepsExpiry: keepTtl, guardsLease: keepLease !== false };
-      const command = (condition: Condition | undefined): Command =>
-        attached
-          ? { kind: "put", key, value: attached, condition }
-          : { kind: "revert", key, toVersion, condition, ttlMicros, ...guards };
-      const request = identityOfWrite(exchange, {
-        pathPrefix,
-        key,
-        contentType: form,
-        body: bytes,
+      await exchange.context.database.reach(version, { deadlineMs: exchange.deadlineMs });
+      const attempt = (scope: string): Promise<number> => {
+        const write = { pathPrefix: scope, key, contentType: form, body: bytes };
+        const request = identityOfWrite(exchange, write);
+        return revert(exchange, { key, version, condition, request }, choices);
+      };
+      // Under a very short retention, VACUUM can overtake the command although the value is still listed. That
+      // failure is remembered for the Idempotency-Key, so the second attempt has its own identity.
+      const committed = await attempt(pathPrefix).catch((error) => {
+        if (error?.code !== "version_vacuumed") throw error;
+        return attempt(`${pathPrefix}again/`);
       });
-      const role = old && await roleAt(exchange, key, toVersion);
-      const options = { key, request, refusal, isVerbatim: true, roleOf: () => role };
-      const version =
-        refusal === undefined && old !== undefined && belongsToJob(key, old.contentType) &&
-          (role ?? "job") === "job"
-          ? await revertJob(exchange, {
-            key,
-            value: attached || { bytes: old.bytes, contentType: old.contentType, ttlMicros },
-            condition,
-            request,
-          }, {
-            command,
-            oldValueOf: (other) => valueAt(exchange, other, { at: toVersion, isRequired: false }),
-          })
-          : (await runCommand(exchange, command(condition), options))
-            .version;
-      return answerWritten(exchange, version);
+      return answerWritten(exchange, committed);
     },
   }),
 ]);
 
+/** Writes the value that a key had at a version again, and returns the version of that commit. */
+async function revert(
+  exchange: Exchange,
+  { key, version, condition, request }: Omit<Rewrite, "value"> & { readonly version: number },
+  choices: RevertChoices,
+): Promise<number> {
+  const { keepTtl, keepLease } = choices;
+  const { toVersion, value: old, loss } = await findTarget(exchange, key, version);
+  const { ttlMicros, reason } = lifetimeOf(old, choices, exchange.context.database.versionNow);
+  // A retry gets its remembered result in spite of a refusal.
+  const refusal = reason ? valueRefusal(reason, key) : keepTtl || keepLease ? loss : undefined;
+  // The `revert` command always detaches. Old versions never change, so a put of this one is as atomic.
+  const attached = keepLease && old?.lease !== undefined &&
+    { bytes: old.bytes, contentType: old.contentType, ttlMicros, lease: old.lease };
+  const guards = { keepsExpiry: keepTtl, guardsLease: keepLease !== false };
+  const command = (condition: Condition | undefined): Command =>
+    attached
+      ? { kind: "put", key, value: attached, condition }
+      : { kind: "revert", key, toVersion, condition, ttlMicros, ...guards };
+  const role = old && await roleAt(exchange, key, toVersion);
+  const isJob = old !== undefined && belongsToJob(key, old.contentType) &&
+    (role ?? "job") === "job";
+  if (isJob && refusal === undefined) {
+    const value = attached || { bytes: old.bytes, contentType: old.contentType, ttlMicros };
+    return await revertJob(
+      exchange,
+      { key, value, condition, request },
+      { command, oldValueOf: async (other) => (await valueAt(exchange, other, toVersion)).value },
+    );
+  }
+  const options = { key, request, refusal, isVerbatim: true, roleOf: () => role };
+  return (await runCommand(exchange, command(condition), options)).version;
+}
+
+/** Reads the value of a revert, at the version that stays readable longest. */
+async function findTarget(
+  exchange: Exchange,
+  key: string,
+  version: number,
+): Promise<OldValue & { readonly toVersion: number }> {
+  const { context: { database }, deadlineMs } = exchange;
+  const toVersion = await lastVersionOf(database, { key, version, deadlineMs });
+  const found = await valueAt(exchange, key, toVersion);
+  if (toVersion === version || found.value?.version === version) return { ...found, toVersion };
+  // A replica of an older release may omit the deletion that ended the value.
+  return { ...await valueAt(exchange, key, version), toVersion: version };
+}
+
 /** Returns the TTL of a revert, and the reason to refuse it if it would silently drop the old value's TTL or lease. */
 function lifetimeOf(
   old: StoredValue | undefined,
-  { ttl: ttlMicros, keepTtl, keepLease }: Omit<ValuesOf<typeof revertFields>, "revertTo">,
+  { ttl: ttlMicros, keepTtl, keepLease }: RevertChoices,
   now: number,
 ): { readonly ttlMicros?: number; readonly reason?: ValueRefusal } {
   if (old?.lease !== undefined && keepLease === undefined) return { reason: "detaches_lease" };
@@ -242,15 +274,18 @@ function lifetimeOf(
   return old.expiresAt > now ? { ttlMicros: old.expiresAt - now } : { reason: "version_expired" };
 }
 
-/** Reads an old value. Unless it is required, a lost version is left to the command, whose result may be remembered. */
 async function valueAt(
   { context, deadlineMs }: Exchange,
   key: string,
-  { at, isRequired }: { readonly at: number; readonly isRequired: boolean },
-): Promise<StoredValue | undefined> {
-  const reading = Promise.try(() => context.database.get(key, { deadlineMs, at }));
-  if (isRequired) return (await reading).value;
-  return (await reading.catch(ignore(ShardError, "version_vacuumed", "version_abandoned")))?.value;
+  at: number,
+): Promise<OldValue> {
+  try {
+    return await context.database.get(key, { deadlineMs, at });
+  } catch (error) {
+    if (!(error instanceof ShardError)) throw error;
+    if (error.code !== "version_vacuumed" && error.code !== "version_abandoned") throw error;
+    return { loss: error };
+  }
 }
 
 function sizeOf({ value }: KeyVersion): number {

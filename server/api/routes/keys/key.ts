@@ -7,6 +7,7 @@ import {
   type Command,
   commandOfOperation,
   type Condition,
+  type Freshness,
   type GetResult,
   type NewValue,
   type RequestIdentity,
@@ -43,6 +44,7 @@ import { percentDecode } from "../../../formats/url.ts";
 import { committedOf, identityOf, runCommand } from "./commands.ts";
 import { checkDeclaredJson } from "./declared_json.ts";
 import { whenNewer } from "./key_wait.ts";
+import { isVacuumed, listedValue } from "./listed_versions.ts";
 import { lease, leaseProblems } from "../../../formats/leases.ts";
 import type { Json, TypeOf } from "../../../formats/schema_types.ts";
 import { answerKeyProblem } from "./remedies.ts";
@@ -101,9 +103,10 @@ export const keyRoutes = tagged("Keys", [
             isNews ? answerValue(exchange, key, found) : answerSame(exchange, key, found)
           );
       }
-      const found = at === undefined && freshness === undefined ? database.getNow(key) : undefined;
+      if (at !== undefined) return answerPast(exchange, key, { at, freshness });
+      const found = freshness === undefined ? database.getNow(key) : undefined;
       return found === undefined
-        ? database.get(key, { deadlineMs, at, freshness })
+        ? database.get(key, { deadlineMs, freshness })
           .then((found) => answerValue(exchange, key, found))
         : answerValue(exchange, key, found);
     },
@@ -181,6 +184,22 @@ export const keyRoutes = tagged("Keys", [
     },
   }),
 ]);
+
+/** Answers a `GET` at a version. One that the history lists is readable however old it is. */
+async function answerPast(
+  exchange: Exchange,
+  key: string,
+  { at, freshness }: { readonly at: number; readonly freshness: Freshness | undefined },
+): Promise<Response> {
+  const { context: { database }, deadlineMs } = exchange;
+  const found = await database.get(key, { deadlineMs, at, freshness }).catch(async (error) => {
+    if (!isVacuumed(error)) throw error;
+    const value = await listedValue(database, { key, version: at, deadlineMs });
+    if (value === undefined) throw error;
+    return { value, version: at };
+  });
+  return answerValue(exchange, key, found);
+}
 
 /** Answers that the client has the newest value, or knows that there is none. */
 function answerSame(exchange: Exchange, key: string, found: GetResult): Response {

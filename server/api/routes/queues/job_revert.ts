@@ -36,6 +36,7 @@ import { pageEntryCountMax } from "../../../formats/limits.ts";
 import { isItem, isItemKey, itemRoleOf } from "../../../queues/formats/queue_item.ts";
 import { versionNever } from "../../../formats/times.ts";
 import { committedOf, runCommand } from "../keys/commands.ts";
+import { isVacuumed } from "../keys/listed_versions.ts";
 
 /** An old value that a request writes to its key again. */
 export interface Rewrite {
@@ -68,8 +69,13 @@ export async function roleAt(
   at: number,
 ): Promise<ItemRole | undefined> {
   if (!isItemKey(key)) return undefined;
-  const options = { deadlineMs, at, limit: 1, keysOnly: true, withOwners: true };
-  const { entries } = await database.scan({ start: key, end: `${key}\0` }, options);
+  const options = { deadlineMs, limit: 1, keysOnly: true, withOwners: true };
+  const scan = (at?: number) => database.scan({ start: key, end: `${key}\0` }, { ...options, at });
+  // A rule by count keeps versions that a scan cannot read. The key's present role then stands in.
+  const { entries } = await scan(at).catch((error) => {
+    if (!isVacuumed(error)) throw error;
+    return scan();
+  });
   const role = entries.map(itemRoleOf).at(0);
   for (const record of role === "copy" ? laterRecordKeysOf(key) : []) {
     if ((await database.get(record, { deadlineMs })).value !== undefined) return "job";

@@ -139,7 +139,7 @@ Deno.test("readHistory() shows an expired value as one of several that a rule co
   store.run(10, putText("a", "1"));
   store.run(20, putLiving("a", "2", 10));
   store.advance(60, "a", 55);
-  deepEqual(shown(await read(store)), ["20 set 2", "10 set 1"]);
+  deepEqual(shown(await read(store)), ["30 expire", "20 set 2", "10 set 1"]);
   store.setRule(70, "a", { kind: "versions", versionCount: 1 });
   deepEqual(shown(await read(store)), []);
 });
