@@ -53,6 +53,8 @@ const writingLeaderCpuFactor = 6;
 /** A generous bound on the CPU time of a small write. Followers pay for large ones too. */
 const writeCpuMsMax = 1;
 const scanMsMin = 100;
+/** A scanner leaves gaps between its pages, but other requests already wait for each page. */
+const scanningRatio = 0.6;
 const syncMsMin = 10;
 const requestMsMin = 25;
 const requestCountMin = 10;
@@ -133,7 +135,9 @@ function typicalSyncMs({ disk }: ComparedNode): number | undefined {
 
 function saturation(node: ComparedNode, peers: readonly ComparedNode[]): Finding | undefined {
   const thread = busiestThread(node);
-  if (thread === undefined || occupancyOf(thread) < fullRatio) return undefined;
+  if (thread === undefined) return undefined;
+  const isFull = occupancyOf(thread) >= fullRatio;
+  if (!isFull && !(servesScans(node) && occupancyOf(thread) >= scanningRatio)) return undefined;
   const { name, busyRatio, waitRatio } = thread;
   const usualOf = (valueOf: (thread: Thread) => number): number | undefined =>
     usualValue(peers, (peer) => {
@@ -149,19 +153,21 @@ function saturation(node: ComparedNode, peers: readonly ComparedNode[]): Finding
   const waiting = waitRatio >= 0.1 ? `. It waits to run ${percentText(waitRatio)} of the time` : "";
   return finding(
     "saturated",
-    `Thread ${name} is saturated: ${percentText(busyRatio)} busy` +
+    `Thread ${name} is ${isFull ? "" : "nearly "}saturated: ${percentText(busyRatio)} busy` +
       `${against(usualBusy, percentText)}${waiting}`,
   );
 }
 
-/** Returns true if the writes that a leader serves explain the load of its thread. A scanner's load they do not. */
-function isWritingLeader(
-  { leadsCount, reads, writes }: ComparedNode,
-  { busyRatio }: Thread,
-): boolean {
-  if (leadsCount === 0 || reads === null || writes === null) return false;
+/** Returns true if the writes that a leader serves explain the load of its thread. */
+function isWritingLeader(node: ComparedNode, { busyRatio }: Thread): boolean {
+  const { leadsCount, reads, writes } = node;
+  if (leadsCount === 0 || reads === null || writes === null || servesScans(node)) return false;
   return writes.perSecond * writeCpuMsMax >= busyRatio * 1_000 &&
-    writes.perSecond > reads.perSecond && (reads.p99Ms ?? 0) < scanMsMin;
+    writes.perSecond > reads.perSecond;
+}
+
+function servesScans({ reads }: ComparedNode): boolean {
+  return (reads?.p99Ms ?? 0) >= scanMsMin;
 }
 
 function busiestThread({ cpu }: ComparedNode): Thread | undefined {

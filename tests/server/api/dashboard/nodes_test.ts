@@ -113,7 +113,7 @@ Deno.test({
           6,
         );
         await open("cluster");
-        await sees(page, ".findings li", /n3: Thread main is saturated/);
+        await sees(page, ".findings li", /n3: Thread main is (nearly )?saturated/);
         await inspect(page, "nodes_saturated");
         await untilPasses(async () => {
           const { nodes }: Nodes = await call(n1, "nodes");

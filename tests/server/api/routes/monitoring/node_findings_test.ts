@@ -114,6 +114,7 @@ Deno.test("compareNodes() finds the cause, and blames no victim", () => {
     ],
     [[{ busy: 0.2, wait: 0.75 }, { busy: 0.2 }, { busy: 0.2 }], "0:saturated"],
     [[{ busy: 0.97 }], "0:saturated"],
+    [[{ busy: 0.37, wait: 0.39, readMs: 180, leadsCount: 1 }, { busy: 0.1 }], "0:saturated"],
     [[{}, { memory }, {}], "1:memory_pressure"],
     [[{}, {}, { readMs: 60 }], "2:slow_reads"],
     [[{}, { lagMs: 4_000 }, {}], "1:lagging"],
