@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { sumBy } from "../../../../storage/env/mod.ts";
 import { fullRatio, occupancyOf } from "../../../telemetry/advice.ts";
 import { syncCountMin } from "./node_activity.ts";
 import type { NodeLoad } from "./node_load.ts";
@@ -43,8 +44,14 @@ export interface ComparedNode extends NodeLoad {
   readonly silentThreads?: readonly string[];
 }
 
+/** The nodes that one is compared with, and the writes of the whole cluster. */
+interface Comparison {
+  readonly peers: readonly ComparedNode[];
+  readonly writesPerSecond: number;
+}
+
 type Thread = NonNullable<NodeLoad["cpu"]>["threads"][number];
-type Check = (node: ComparedNode, peers: readonly ComparedNode[]) => Finding | undefined;
+type Check = (node: ComparedNode, context: Comparison) => Finding | undefined;
 
 const latencyFactor = 4;
 const cpuFactor = 2;
@@ -68,9 +75,10 @@ const symptoms: readonly Check[] = [slowRequests("reads"), slowRequests("writes"
 
 /** Returns the findings of each node, in the same order. */
 export function compareNodes(nodes: readonly ComparedNode[]): Finding[][] {
+  const writesPerSecond = sumBy(nodes, ({ writes }) => writes?.perSecond ?? 0);
   const run = (checks: readonly Check[], node: ComparedNode): Finding[] => {
     const peers = peersOf(node, nodes);
-    return checks.flatMap((check) => check(node, peers) ?? []);
+    return checks.flatMap((check) => check(node, { peers, writesPerSecond }) ?? []);
   };
   const found = nodes.map((node) => run(causes, node));
   // A slow leader delays the requests of healthy nodes too.
@@ -113,7 +121,7 @@ function absence({ state, silentThreads = [] }: ComparedNode): Finding | undefin
   return finding("unresponsive", `Thread ${silentThreads.join(", ")} did not report in time`);
 }
 
-function slowDisk(node: ComparedNode, peers: readonly ComparedNode[]): Finding | undefined {
+function slowDisk(node: ComparedNode, { peers }: Comparison): Finding | undefined {
   const usualMs = usualValue(peers, typicalSyncMs);
   const found = (syncMs: number): Finding =>
     finding("slow_disk", `Disk syncs take ${msText(syncMs)}${against(usualMs, msText)}`);
@@ -133,7 +141,10 @@ function typicalSyncMs({ disk }: ComparedNode): number | undefined {
   return Math.min(disk.syncs.meanMs ?? 0, disk.syncs.p50Ms ?? 0);
 }
 
-function saturation(node: ComparedNode, peers: readonly ComparedNode[]): Finding | undefined {
+function saturation(
+  node: ComparedNode,
+  { peers, writesPerSecond }: Comparison,
+): Finding | undefined {
   const thread = busiestThread(node);
   if (thread === undefined) return undefined;
   const isFull = occupancyOf(thread) >= fullRatio;
@@ -145,7 +156,9 @@ function saturation(node: ComparedNode, peers: readonly ComparedNode[]): Finding
       return busiest && valueOf(busiest);
     });
   const usualBusy = usualOf((busiest) => busiest.busyRatio);
-  const factor = isWritingLeader(node, thread) ? writingLeaderCpuFactor : cpuFactor;
+  const factor = isWritingLeader(node, { busyRatio, writesPerSecond })
+    ? writingLeaderCpuFactor
+    : cpuFactor;
   // On a crowded machine all nodes wait. Under a CPU limit, a node waits without using more.
   const standsOut = busyRatio >= factor * (usualBusy ?? 0) ||
     waitRatio >= Math.max(busyRatio, factor * (usualOf(occupancyOf) ?? 0));
@@ -158,12 +171,14 @@ function saturation(node: ComparedNode, peers: readonly ComparedNode[]): Finding
   );
 }
 
-/** Returns true if the writes that a leader serves explain the load of its thread. */
-function isWritingLeader(node: ComparedNode, { busyRatio }: Thread): boolean {
-  const { leadsCount, reads, writes } = node;
-  if (leadsCount === 0 || reads === null || writes === null || servesScans(node)) return false;
-  return writes.perSecond * writeCpuMsMax >= busyRatio * 1_000 &&
-    writes.perSecond > reads.perSecond;
+/** Returns true if writes explain the load of a leader, which also commits those that other nodes receive. */
+function isWritingLeader(
+  node: ComparedNode,
+  { busyRatio, writesPerSecond }: { busyRatio: number; writesPerSecond: number },
+): boolean {
+  return node.leadsCount > 0 && !servesScans(node) &&
+    writesPerSecond * writeCpuMsMax >= busyRatio * 1_000 &&
+    writesPerSecond > (node.reads?.perSecond ?? 0);
 }
 
 function servesScans({ reads }: ComparedNode): boolean {
@@ -185,7 +200,7 @@ function slowRequests(kind: "reads" | "writes"): Check {
     requests !== null && requests.count >= requestCountMin
       ? requests.p50Ms ?? undefined
       : undefined;
-  return (node, peers) => {
+  return (node, { peers }) => {
     const [ownMs = 0, usualMs] = [medianMs(node), usualValue(peers, medianMs)];
     if (ownMs < Math.max(requestMsMin, latencyFactor * (usualMs ?? Infinity))) return undefined;
     const detail = `The median of ${kind} is ${msText(ownMs)}${against(usualMs, msText)}`;
@@ -193,7 +208,7 @@ function slowRequests(kind: "reads" | "writes"): Check {
   };
 }
 
-function lag({ lagMs }: ComparedNode, peers: readonly ComparedNode[]): Finding | undefined {
+function lag({ lagMs }: ComparedNode, { peers }: Comparison): Finding | undefined {
   const usualMs = usualValue(peers, (peer) => peer.lagMs ?? undefined) ?? Infinity;
   if (lagMs === null || lagMs < Math.max(lagMsMin, latencyFactor * usualMs)) return undefined;
   return finding("lagging", `Replication is ${msText(lagMs)} behind${against(usualMs, msText)}`);

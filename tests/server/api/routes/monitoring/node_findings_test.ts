@@ -75,6 +75,11 @@ Deno.test("compareNodes() raises no false alarm", () => {
     ],
     "a leader with all clients": [{ ...writer, busy: 0.7 }, {}, {}],
     "a leader at the limit of its writes": [{ ...writer, busy: 1 }, { busy: 0.25 }, { busy: 0.2 }],
+    "a leader with forwarded writes": [
+      { leadsCount: 1, busy: 0.9 },
+      { writeCount: 90_000, busy: 0.6 },
+      { busy: 0.25 },
+    ],
     "small differences of fast disks": [{ syncMs: 4 }, { syncMs: 0.2 }, { syncMs: 0.2 }],
     "one long sync": [{ syncMeanMs: 90, syncCount: 10 }, {}, {}],
     "too few syncs": [{ syncMs: 90, syncCount: 2 }, {}, {}],
