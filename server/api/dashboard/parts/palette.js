@@ -36,6 +36,7 @@ function useKeys(text, who) {
   return {
     keys: keys.slice(0, keyCountMax),
     hasMore: keys.length > keyCountMax || answers.some(({ value }) => value?.cursor),
+    isComplete: [typed, trimmed].every((path, at) => path === null || answers[at].value),
     problem: answers.find(({ problem }) => problem)?.problem,
   };
 }
@@ -76,7 +77,7 @@ function findActions({ text, names, nodes, keys, hasMore, changeTheme }) {
 export function Palette({ who, names, nodes, close, changeTheme }) {
   const [text, setText] = useState("");
   const [index, setIndex] = useState(0);
-  const { keys, hasMore, problem } = useKeys(text, who);
+  const { keys, hasMore, isComplete, problem } = useKeys(text, who);
   const actions = findActions({ text, names, nodes, keys, hasMore, changeTheme });
   useEffect(() => {
     document.getElementById(`found-${index}`)?.scrollIntoView({ block: "nearest" });
@@ -111,6 +112,10 @@ export function Palette({ who, names, nodes, close, changeTheme }) {
           <span class=${action.kind === "key" ? "mono" : ""}>${action.title}</span>
           <span class="soft small">${action.kind}</span>
         </li>`)
+      }
+      ${
+        isComplete && !hasMore && actions.every(({ kind }) => kind === "search") && htm`<li
+        class="soft">No matches by prefix</li>`
       }
     </ul>
     ${problem && htm`<p class="critical" role="alert">${problem.message}</p>`}
