@@ -6,7 +6,7 @@
 import { queryOf } from "../core/ask.js";
 import { useAnswer } from "../core/live.js";
 import { go, linkTo } from "../core/place.js";
-import { may } from "../core/rights.js";
+import { may, maySome } from "../core/rights.js";
 import { htm } from "../core/view.js";
 import { count, duration, many, visible } from "../core/words.js";
 import { Section } from "./heading.js";
@@ -18,9 +18,10 @@ const pageSize = 20;
 
 export function Queues({ query, who, isStandby }) {
   const { queues: prefix, after, queue } = query;
+  const isReadable = maySome(who, "read", prefix);
   // Finding the queues can take many reads.
   const { value, problem, refresh } = useAnswer(
-    `/v1/queues?${queryOf({ prefix, after, limit: pageSize })}`,
+    isReadable ? `/v1/queues?${queryOf({ prefix, after, limit: pageSize })}` : null,
     10_000,
   );
   const to = (change) => linkTo("workers", "", { ...query, ...change });
@@ -40,6 +41,7 @@ export function Queues({ query, who, isStandby }) {
   const search = htm`<${Search} label="Prefix of queues" text=${prefix} find=${find} />`;
   const incomplete = "Queues among many other keys may be missing. Enter a prefix to find them.";
   return htm`<${Section} title="Queues" end=${search}>
+      ${!isReadable && remark("The token cannot read this prefix.")}
       <${Listing} problem=${problem} rows=${value?.queues} columns=${columns}
         nameOf=${({ name }) => name} empty=${
           remark(prefix ? "No queues have this prefix." : "No queues.")

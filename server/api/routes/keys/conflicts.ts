@@ -422,7 +422,8 @@ function takenOf(
   const value = merged ?? lost.value;
   if ((value?.expiresAt ?? Infinity) <= version) return { op: "delete", value: undefined };
   // The amount of a lost increment replaces the value. It is not added.
-  return merged !== undefined || lost.op === "add" ? { op: "set", value } : undefined;
+  const isAmount = lost.op !== "set" && value !== undefined;
+  return merged !== undefined || isAmount ? { op: "set", value } : undefined;
 }
 
 function conflictJson(conflict: Conflict, version: number, shape: EntryShape): string {

@@ -36,6 +36,7 @@ const flows: Record<string, (visit: Visit) => Promise<void>> = {
   "a double click revokes one lease, and a lost response is a success": revoke,
   "locks are listed among values of every kind, page by page": listLocks,
   "a conflict shows what it writes, and a double click resolves one": resolve,
+  "every kind of losing write leaves the value and the TTL that were shown": applyEveryKind,
 };
 
 Deno.test({
@@ -242,6 +243,45 @@ async function resolve({ page, east, west, westUrl }: Visit): Promise<void> {
   await button(conflict("d"), "Apply losing write").click();
   await sees(page, ".toast", "Nothing was written");
   await conflict("d").getByText("newer").waitFor();
+}
+
+async function applyEveryKind({ page, east, west }: Visit): Promise<void> {
+  const document = { color: "red", size: 1 };
+  const patch = (value: object) => ({ op: "merge", value });
+  const cases: Record<string, readonly [west: object, east: object]> = {
+    patched: [patch({ color: "blue", note: "new" }), patch({ color: "green", size: 2 })],
+    deleted: [{ op: "delete" }, { op: "set", value: "east" }],
+    revived: [{ op: "set", value: "west", ttl: "3h" }, { op: "delete" }],
+    expiring: [{ op: "set", value: { color: "blue" }, ttl: "3h" }, patch({ color: "green" })],
+    shortened: [{ op: "touch", ttl: "10m" }, { op: "set", value: "east", ttl: "2h" }],
+    expired: [{ op: "touch", ttl: "1ms" }, { op: "set", value: document, ttl: "2h" }],
+    counted: [{ op: "add", value: 3 }, { op: "set", value: "east" }],
+  };
+  const write = (api: Api, name: string, mutation: object) =>
+    api("POST txn", { mutations: [{ key: `cart/x/${name}`, ...mutation }] });
+  for (const name of Object.keys(cases)) {
+    await write(east, name, { op: "set", value: name === "counted" ? 10 : document, ttl: "1h" });
+  }
+  const count = async () => (await west("GET kv?prefix=cart/x/&count_only")).count;
+  await until("the keys", async () => await count() === Object.keys(cases).length);
+  await east("POST admin/links/west/pause");
+  for (const [name, [mutation]] of Object.entries(cases)) await write(west, name, mutation);
+  for (const [name, [, mutation]] of Object.entries(cases)) await write(east, name, mutation);
+  await east("POST admin/links/west/resume");
+  for (const name of Object.keys(cases)) {
+    const key = `cart/x/${name}`;
+    const conflicts = async () => (await east(`GET conflicts?key=${key}`)).conflicts;
+    await until(`a conflict on ${key}`, async () => (await conflicts()).length === 1);
+    const [{ lost, taken }] = await conflicts();
+    await open(page, `replication/${key}`);
+    await sees(page, ".conflict", key);
+    equal(await page.getByText("Result if applied").count(), taken ? 1 : 0);
+    await button(page, "Apply losing write").click();
+    await sees(page, ".toast", `applied to ${key}`);
+    const [stored = {}] = (await east(`GET kv?prefix=${key}`)).entries;
+    const { value, expiresAt } = taken ?? lost;
+    deepEqual([stored.value, stored.expiresAt], [value, expiresAt], key);
+  }
 }
 
 function apiOf(url: string): Api {

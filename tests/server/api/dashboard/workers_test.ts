@@ -94,12 +94,12 @@ Deno.test({
         await sees(page, "p", "No leases");
         await sees(page, "p", "cannot read this prefix");
         equal(await page.getByText("reports").count(), 0);
-        equal(await page.locator(".workers button:enabled").count(), 0);
+        equal(await page.locator(".workers button:enabled:not(.link)").count(), 0);
         await page.close();
       });
       const page = await logIn(token);
       await test.step("names, values and reasons stay text, on every screen", async () => {
-        await sees(page, "tr", /deploy\s*<img src=x>\s*zoe and ada/);
+        await sees(page, "tr", /deploy\s*<img src=x>\s*zoe\s*ada/);
         await sees(page, "tr", new RegExp(`${lease.id}.*service/${markup}/3.*\\d+\\smin`, "s"));
         await inspect(page, "workers");
         await page.getByRole("button", { name: "2 more keys" }).click();

@@ -99,3 +99,24 @@ for (const [layout, open] of Object.entries(layouts)) {
     equal((await until(east.conflicts())).length, all.length - 2);
   });
 }
+
+Deno.test("A conflict on a placed shard has its merged document, even beyond the size of a page", async () => {
+  await using cluster = await placedCluster();
+  const member = cluster.member("a");
+  const until = <Answer>(call: Promise<Answer>) => member.scheduler.until(call);
+  const { database } = member.node;
+  const east = new ConflictingCluster(database, () => member.soon);
+  await until(east.link({ kind: "merge" }));
+  for (const key of keys) await until(east.put(key, '{"a":1,"b":1}'));
+  await until(east.arrive(keys, '{"a":2}', { kind: "fields" }));
+  for (const sizeBytesMax of [1e6, 1]) {
+    const found: Conflict[] = [];
+    for (let hasMore = true; hasMore;) {
+      const question = { range: {}, after: found.at(-1), limit: 9, sizeBytesMax, withMerged: true };
+      const page = await until(database.read("conflicts", question, member.soon));
+      found.push(...page.conflicts);
+      hasMore = page.hasMore;
+    }
+    deepEqual(found.map(({ merged }) => textOf(merged)), keys.map(() => '{"a":2,"b":1}'));
+  }
+});
