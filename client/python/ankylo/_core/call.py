@@ -20,6 +20,7 @@ from .late_responses import LateResponses
 from .redirects import exchange
 from .retry_scope import ScopedWrite
 from .runtime import HttpRequest, NetworkError, Response, Semaphore
+from .tracing import traceparent
 from .wire import Json, json_bytes
 
 T = TypeVar("T")
@@ -128,6 +129,7 @@ class Call:
         scope = connection.scope_of(token)
         self._write = ScopedWrite(scope, len(connection.urls)) if request.is_write else None
         self._token = token
+        self._traceparent = traceparent()
         # The first attempt that may have been applied: its failure, and when it was sent.
         self._doubt: AnkyloError | None = None
         self._applied_since: Instant | None = None
@@ -325,6 +327,8 @@ class Call:
         headers = {"user-agent": _USER_AGENT, "ankylo-session": self._connection.session}
         if content:
             headers["content-type"] = "application/json"
+        if self._traceparent:
+            headers["traceparent"] = self._traceparent
         if request.headers:
             headers.update(request.headers)
         headers["ankylo-timeout"] = f"{math.ceil(timeout * _SERVER_SHARE * 1000)}ms"

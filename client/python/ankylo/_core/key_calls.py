@@ -12,6 +12,7 @@ from .clock import now
 from .connection import Connection
 from .errors import AnkyloError
 from .failures import kind_of, traits_of
+from .tracing import traceparent
 from .wire import Json, batch_content, json_bytes, path_of
 from .write_batch import Member, WriteBatch
 
@@ -87,6 +88,8 @@ class KeyCalls:
             own.max_staleness,
             own.is_write,
             own.token,
+            # A request has one parent span.
+            traceparent(only_sampled=True),
             self._connection.runtime.caller_state(),
         )
         member, batch = Member(operation, loop.create_future()), self._open.get(kind)

@@ -13,6 +13,7 @@ from .connection import Connection
 from .errors import GoneError, InvalidError, UnavailableError
 from .failures import FaultTolerance, classified, timed_out
 from .runtime import Event
+from .tracing import leave_trace
 
 # The share of a TTL that a holder relies on. The rest allows for clocks that differ in rate.
 _TRUSTED_SHARE = 0.9
@@ -87,6 +88,7 @@ class Renewal:
             self.ended.set()
 
     async def _run(self) -> None:
+        leave_trace()
         runtime = self._connection.runtime
         tolerance = FaultTolerance(self._connection.timeout)
         try:

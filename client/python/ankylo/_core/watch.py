@@ -22,6 +22,7 @@ from .errors import InvalidError
 from .failures import FaultTolerance, error_of, timed_out, traits_of
 from .lines import LineBuffer
 from .runtime import Event, NetworkError, Response
+from .tracing import leave_trace
 from .values import Codec, value_of
 from .wire import Json, filled, flag, name_of, path_of, text
 
@@ -70,6 +71,7 @@ class _Reader:
         await self._connection.runtime.wait(0.1, self.task.done)
 
     async def _run(self) -> None:
+        leave_trace()
         tolerance, deadline = FaultTolerance(self._connection.timeout), self._connection.deadline()
         while not self.closed.is_set:
             try:

@@ -26,6 +26,7 @@ from .errors import AnkyloError, GoneError, InvalidError
 from .failures import FaultTolerance, kind_of, traits_of
 from .runtime import Event, Semaphore
 from .signals import stop_signals
+from .tracing import leave_trace
 from .wire import Json, queue_name
 
 # Bounds the long polls of an idle worker.
@@ -215,6 +216,7 @@ class Worker:
 
     async def _run_slot(self, slot: Event, overdue: _Run | None = None) -> None:
         _current.set(self)
+        leave_trace()
         is_own = True
         try:
             if overdue:
