@@ -14,7 +14,7 @@ exemptLoopback();
 // Deno defines this if `OTEL_DENO` is set.
 if (Symbol.for("opentelemetry.js.api.1") in globalThis) {
   const { tracing } = await import("../telemetry/tracing.ts");
-  tracing?.hideUrls();
+  tracing?.restrictRuntimeSpans();
 }
 const io = processIo();
 if (Deno.args[0] === "serve") {

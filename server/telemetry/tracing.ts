@@ -28,7 +28,7 @@ interface Context {
 }
 
 interface Tracer {
-  startSpan(name: string, options: { readonly kind?: number }, parent: Context): Span;
+  startSpan(name: string, options?: { readonly kind?: number }, parent?: Context): Span;
 }
 
 interface Api {
@@ -117,18 +117,27 @@ class Tracing {
   }
 
   /**
-   * Keeps URLs out of all spans that the runtime makes in this thread, such as those of `fetch` and `node:http`.
+   * Keeps URLs out of the runtime's client spans in this thread, and saves the cost of its server spans.
    *
-   * It changes the class of spans, so it must not be called in the thread of a program that embeds a node.
+   * It changes the runtime's classes, so it must not be called in the thread of a program that embeds a node.
    */
-  hideUrls(): void {
-    const prototype: Span = Object.getPrototypeOf(this.#tracer.startSpan("", {}, this.#root));
+  restrictRuntimeSpans(): void {
+    const own = this.#tracer;
+    const prototype: Span = Object.getPrototypeOf(own.startSpan("", {}, this.#root));
     const { setAttribute, setStatus } = prototype;
     prototype.setAttribute = function (name, value) {
       return safeAttributes.includes(name) ? setAttribute.call(this, name, value) : this;
     };
     prototype.setStatus = function ({ code }) {
       return setStatus.call(this, { code });
+    };
+    // Without a native span, all its methods do nothing.
+    const inert: Span = Reflect.construct(prototype.constructor, []);
+    const { startSpan } = own;
+    const tracers: Tracer = Object.getPrototypeOf(own);
+    tracers.startSpan = function (name, options, parent) {
+      const isReplaced = this !== own && options?.kind === serverKind;
+      return isReplaced ? inert : startSpan.call(this, name, options, parent);
     };
   }
 }

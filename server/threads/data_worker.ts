@@ -26,7 +26,7 @@ const closing = new AbortController();
 const reserveCount = 16;
 let assembly: Assembly | undefined;
 
-tracing?.hideUrls();
+tracing?.restrictRuntimeSpans();
 onBrokenInvariant(onFatal);
 // The runtime would print the error first, and wait for the reader of stderr.
 for (const kind of ["error", "unhandledrejection"] as const) {

@@ -42,7 +42,7 @@ export interface FrontReport {
 
 const figuresMs = 100;
 
-tracing?.hideUrls();
+tracing?.restrictRuntimeSpans();
 
 function run({ protocol, setup, ends, address, tls, limits }: FrontStart): void {
   // A worker may start long after the main thread, and after an upgrade has been installed.

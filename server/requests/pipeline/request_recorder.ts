@@ -147,7 +147,7 @@ export class RequestRecorder {
 function endTrace(exchange: Exchange, status: number): void {
   const end = (status: number): void => exchange.trace?.end(status, problemCodeOf(exchange));
   if (exchange.lateStatus === undefined) end(status);
-  else exchange.lateStatus.then(end);
+  else exchange.lateStatus.then(end, exchange.context.onFatal);
 }
 
 function problemCodeOf({ answered }: Exchange): ProblemBody["code"] | undefined {
