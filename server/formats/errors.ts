@@ -223,6 +223,11 @@ export const problemKinds = {
     description: "Load shedding, a rate limit or a resource limit rejected it. See `Retry-After`.",
     isRetryable: true,
   },
+  cancelled: {
+    status: 499,
+    title: "Request cancelled",
+    description: "An administrator cancelled the request or its cursor. Nothing was applied.",
+  },
   storage_failed: {
     status: 500,
     title: "Storage failure",

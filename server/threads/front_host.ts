@@ -21,13 +21,14 @@ import { bucketsOf } from "../requests/access/rates.ts";
 import type { AppConfig } from "../requests/context/context.ts";
 import type { Handler } from "../requests/exchange/page_access.ts";
 import type { FrontsView, RequestServer } from "../requests/pipeline/request_server.ts";
+import type { RunningAnswer, RunningQuestion } from "../requests/pipeline/running_requests.ts";
 import type { Figures } from "../requests/pipeline/serve.ts";
 import type { HotNames } from "../telemetry/hot_keys.ts";
 import type { ThreadView } from "../telemetry/advice.ts";
 import type { ThreadLoad } from "../telemetry/thread_meter.ts";
 import type { Commons } from "../requests/context/commons.ts";
 import { answerRequests } from "./front_requests.ts";
-import type { Port } from "../transport/thread_channels/port.ts";
+import { asUrgent, type Port } from "../transport/thread_channels/port.ts";
 import type { ServedDatabase } from "./served_database.ts";
 import type { AccessToken } from "../config/credentials.ts";
 import { storedOptions } from "../config/readers.ts";
@@ -86,10 +87,14 @@ export interface HostedFront {
   readonly database: ServedDatabase | undefined;
   /** The last that it has told. */
   figures: Figures | undefined;
+  /** Set once it answers questions. */
+  isLoaded: boolean;
 }
 
 /** Time for which a question waits for a busy front. */
 const askMsMax = 400;
+/** The same for an operator who is looking for the reason why it is busy. */
+const runningMsMax = 1_500;
 const noLoad: ThreadLoad = {
   cpuSeconds: 0,
   requestCount: 0,
@@ -131,12 +136,14 @@ export class FrontHost implements FrontsView {
       setup: { number, memory: commons.memory, config, paths, holdsData },
       database: holdsData ? serve(port) : undefined,
       figures: undefined,
+      isLoaded: false,
     };
     answerRequests(port, async (request, connection) => {
       const response = await (this.whileStarting?.(request) ?? handle(request, connection));
       this.tell({ onlyNews: true });
       return response;
     });
+    port.handle("loaded", () => front.isLoaded = true);
     port.handle("log", (line: Parameters<Logger["log"]>) => logger.log(...line));
     port.handle("audit", (ended: Parameters<Audit["saw"]>[0]) => server.audit.saw(ended));
     const { cpuSeconds = 0, requestCount = 0 } = this.#threads.get(number) ?? {};
@@ -237,6 +244,36 @@ export class FrontHost implements FrontsView {
 
   hot(): Promise<readonly HotNames[]> {
     return this.#askAll("hot");
+  }
+
+  running(question: RunningQuestion): Promise<ReadonlyMap<string, RunningAnswer | undefined>> {
+    return this.#askUrgently("running", question);
+  }
+
+  async cancelCursors(names: readonly string[]): Promise<void> {
+    await this.#askUrgently("cancel_cursors", names);
+  }
+
+  /** Returns the answers by thread name; undefined for a front that is late. One that ends has none. */
+  async #askUrgently<Answer>(
+    name: string,
+    question: unknown,
+  ): Promise<Map<string, Answer | undefined>> {
+    const { clock } = this.#config.server.context;
+    const answers = new Map<string, Answer | undefined>();
+    // A front that is still loading has no clients.
+    const serving = [...this.fronts].filter(([, { isLoaded }]) => isLoaded);
+    const asked = serving.map(async ([port, { setup }]) => {
+      const thread = `front${setup.number}`;
+      answers.set(thread, undefined);
+      try {
+        answers.set(thread, await port.call<Answer>(name, question, asUrgent));
+      } finally {
+        if (port.isClosed) answers.delete(thread);
+      }
+    });
+    await withTimeLimit(Promise.allSettled(asked), { clock, limitMs: runningMsMax });
+    return new Map(answers);
   }
 
   #show(number: number, change: Partial<ThreadView>): void {

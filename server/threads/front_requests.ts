@@ -15,6 +15,7 @@ import type { Handler } from "../requests/exchange/page_access.ts";
 import { type Original, originals } from "../requests/exchange/shared_body.ts";
 import { asUrgent, type Port } from "../transport/thread_channels/port.ts";
 import { type UnframedBody, unframedBodyOf } from "../formats/unframed_body.ts";
+import { splitUrl } from "../formats/url.ts";
 
 type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -38,6 +39,9 @@ interface Answer {
   /** Names a body that many answers share (`shared_body.ts`). That is sent only if it has changed. */
   readonly sharedAs?: string;
 }
+
+/** An operator needs these to relieve a main thread whose port is full. */
+const urgentPaths: readonly string[] = ["/v1/running", "/v1/admin/running/cancel"];
 
 /**
  * Returns the function by which a front passes requests on. It rejects if the port is full or closed.
@@ -85,7 +89,8 @@ export function passRequests(
         hasBody,
         isUnframed: unframed !== undefined,
       };
-      const answering = port.call<Answer>("request", head satisfies Question);
+      const isUrgent = urgentPaths.includes(splitUrl(url).path);
+      const answering = port.call<Answer>("request", head satisfies Question, { isUrgent });
       if (signal.aborted) onLeft();
       const { body, sharedAs, ...init } = await answering;
       if (sharedAs === undefined) {

@@ -8,6 +8,7 @@
  * @module
  */
 import { runSteps, withTimeLimit } from "../../../storage/env/mod.ts";
+import { cancelledError } from "../../requests/access/activity.ts";
 import { tokenEnded } from "../../requests/access/caller.ts";
 import { submit } from "../../requests/access/gate.ts";
 import type { MainExchange } from "../../requests/exchange/exchange.ts";
@@ -108,7 +109,10 @@ export class Candidacy {
     ));
     try {
       const own = await Promise.race([failure, joining]);
-      const revision = await resources.wait(() => Promise.race([failure, this.#awaitTurn(own)]));
+      const revision = await resources.wait(
+        () => Promise.race([failure, this.#awaitTurn(own)]),
+        "lock",
+      );
       release();
       return { createdAt: own.createdAt, revision };
     } catch (error) {
@@ -124,18 +128,22 @@ export class Candidacy {
 
   /** Rejects once the call must end. */
   #failure(leader: LeaderMonitor): Promise<never> {
-    const { exchange: { request, timeouts, caller }, clientDeadlineMs } = this.#call;
+    const { exchange, exchange: { request, timeouts, caller }, clientDeadlineMs } = this.#call;
     const { signal: ended } = this.#ended;
     const { promise, reject: fail } = Promise.withResolvers<never>();
     const cancel = (): void => fail(new RequestError("request_timeout", "The call was cancelled"));
     const limit: TimeLimited = {
       kind: "watch",
       endsAtMs: clientDeadlineMs,
+      activity: exchange,
       onDisplaced: () => fail(openMemoryShortage("watches")),
       onTimeout(reason) {
         if (reason === "closing") fail(new RequestError("stopping", "The server is stopping"));
         else if (reason === "revoked") fail(tokenEnded());
-        else {
+        // Until it waits, its key may still be being written.
+        else if (reason === "cancelled") {
+          fail(exchange.resources.awaited ? cancelledError() : exchange.cancellation());
+        } else {
           fail(
             statusError("request_timeout", [Grpc.deadlineExceeded, "context deadline exceeded"]),
           );

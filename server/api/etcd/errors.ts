@@ -23,6 +23,7 @@ export const Grpc = {
   permissionDenied: 7,
   resourceExhausted: 8,
   failedPrecondition: 9,
+  aborted: 10,
   outOfRange: 11,
   unimplemented: 12,
   internal: 13,
@@ -79,6 +80,8 @@ const statuses: Partial<Record<ProblemCode, Status | number>> = {
   outcome_unknown: timedOut,
   disk_full: noSpace,
   quota_exceeded: noSpace,
+  // Go's client repeats any call after CANCELLED, even a write.
+  cancelled: Grpc.aborted,
   request_too_large: Grpc.resourceExhausted,
   lease_limit_exceeded: Grpc.resourceExhausted,
 };
@@ -101,6 +104,7 @@ const gatewayStatuses: Readonly<Record<number, number>> = {
   [Grpc.permissionDenied]: 403,
   [Grpc.resourceExhausted]: 429,
   [Grpc.failedPrecondition]: 412,
+  [Grpc.aborted]: 409,
   [Grpc.outOfRange]: 400,
   [Grpc.unimplemented]: 501,
   [Grpc.unavailable]: 503,

@@ -92,6 +92,14 @@ export class RequestStore implements Store {
     return this.#exchange.usage;
   }
 
+  get onStep(): () => void {
+    return () => this.#exchange.checkInterrupted();
+  }
+
+  notePin(version: number | undefined): void {
+    this.#exchange.pinnedVersion = version;
+  }
+
   get hasOneShard(): boolean {
     return this.#exchange.context.cluster.shardMap.count === 1;
   }

@@ -37,6 +37,10 @@ export interface Store {
   readonly owner: string;
   readonly usage?: RequestUsage;
   readonly hasOneShard?: boolean;
+  /** Called between the steps of a long read. @throws {RequestError} if the request was cancelled. */
+  readonly onStep?: () => void;
+  /** Notes the version that the request pins, or that it pins none any more. */
+  notePin?(version: number | undefined): void;
   /** Runs a command with the permissions and quotas of the request. */
   submit(command: Command): Promise<CommandResult>;
   /** Accounts for entries that the request keeps in memory, or drops if negative. @throws {RequestError} */
@@ -99,6 +103,7 @@ export class Snapshot {
     this.#holds ??= new Map();
     if (this.#holds.has(range)) return;
     this.#holds.set(range, await database.hold({ kind: "read", owner }, { version, range }));
+    this.store.notePin?.(version);
   }
 
   get(key: string): MaybePromise<Entry | undefined> {
@@ -112,9 +117,9 @@ export class Snapshot {
   }
 
   async count(span: Span): Promise<number> {
-    const { database, deadlineMs } = this.store;
+    const { database, deadlineMs, onStep } = this.store;
     if (isEmpty(span)) return 0;
-    const { count } = await database.count(span, { at: this.version, deadlineMs });
+    const { count } = await database.count(span, { at: this.version, deadlineMs, onStep });
     this.store.usage?.scanned(count);
     return count;
   }
@@ -128,13 +133,14 @@ export class Snapshot {
       const entry = await this.get(span.start);
       return yield entry === undefined ? [] : [entry];
     }
-    const { database, deadlineMs } = this.store;
-    const options = { at: this.version, deadlineMs, keysOnly, reverse };
+    const { database, deadlineMs, onStep } = this.store;
+    const options = { at: this.version, deadlineMs, onStep, keysOnly, reverse };
     using stack = new DisposableStack();
     let turn: Disposable | undefined;
     let limit = Math.min(wanted, pageCountMax);
     let sizeBytesMax = firstPageSizeBytes;
     for (let rest = span; !isEmpty(rest);) {
+      onStep?.();
       const page = await database.scan(rest, { ...options, limit, sizeBytesMax });
       this.store.usage?.scanned(page.entries.length);
       yield page.entries;
@@ -160,7 +166,9 @@ export class Snapshot {
   }
 
   [Symbol.dispose](): void {
-    this.#holds?.forEach((hold) => hold.release());
+    if (this.#holds === undefined) return;
+    this.#holds.forEach((hold) => hold.release());
+    this.store.notePin?.(undefined);
   }
 }
 

@@ -8,6 +8,7 @@
  */
 import { Buffer } from "node:buffer";
 import { STATUS_CODES } from "node:http";
+import { cancelledError } from "../../requests/access/activity.ts";
 import { tokenEnded } from "../../requests/access/caller.ts";
 import type { Holder } from "../../transport/etcd_http2/memory.ts";
 import type { TimeLimited, TimeoutReason } from "../../requests/exchange/timeouts.ts";
@@ -43,7 +44,7 @@ export interface LargeMessage {
 export class MessageStream {
   readonly #call: Call;
   readonly #ended = new AbortController();
-  readonly #limit: TimeLimited;
+  readonly #limit: TimeLimited & { bufferedBytes: number };
   readonly #holder: Holder = { shed: () => this.#shed() };
   #unsent: (Uint8Array | LargeMessage)[] = [];
   /** Set while a part of a large message has been sent. */
@@ -65,7 +66,13 @@ export class MessageStream {
     this.#call = call;
     // A client that does not read would otherwise keep its versions and memory.
     const onTimeout = (reason: TimeoutReason): void => this.fail(timeoutError(reason, call));
-    this.#limit = { kind, endsAtMs: Infinity, onTimeout };
+    this.#limit = {
+      kind,
+      endsAtMs: Infinity,
+      activity: call.exchange,
+      bufferedBytes: 0,
+      onTimeout,
+    };
   }
 
   /** Aborted once nothing more can be sent. */
@@ -192,6 +199,7 @@ export class MessageStream {
   #account(): void {
     const sizeBytes = this.#unsentBytes + this.#unsent.length * messageOverheadBytes +
       this.#receivedBytes;
+    this.#limit.bufferedBytes = sizeBytes;
     this.#call.exchange.connection?.memory?.hold(this.#holder, sizeBytes);
   }
 
@@ -318,6 +326,7 @@ function isLarge(message: Uint8Array | LargeMessage): message is LargeMessage {
 
 function timeoutError(reason: TimeoutReason, { exchange }: Call): Error {
   if (reason === "closing") return new RequestError("stopping", "The server is stopping");
+  if (reason === "cancelled") return cancelledError();
   if (reason === "expired") return interruption("the client does not read it");
   // The name may still have a token, which only a new call can tell.
   return needsNoPassword(exchange) ? interruption("its token has changed") : tokenEnded();

@@ -120,10 +120,11 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
         return;
       } catch (error) {
         const isOver = this.#isGone || closing.aborted || !isTrouble(problemOf(error).problem);
+        exchange.checkInterrupted();
         if (isOver) throw error;
         await clock.sleep(pauseMs);
         // Not as a refusal: this attempt may have been applied.
-        if (exchange.caller.isEnded === true) throw error;
+        if (exchange.caller.isEnded === true || exchange.isCancelled) throw error;
       }
       exchange.deadlineMs = clock.monotonicMs() + timeoutMsDefault;
     }

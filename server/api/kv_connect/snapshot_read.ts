@@ -105,6 +105,7 @@ async function scanAll(
   const snapshot = version === undefined
     ? undefined
     : await database.hold({ kind: "read", owner }, { version });
+  exchange.pinnedVersion = version;
   try {
     const found: KvEntry[][] = [];
     const room = { sizeBytes };
@@ -117,6 +118,7 @@ async function scanAll(
     return found;
   } finally {
     snapshot?.release();
+    exchange.pinnedVersion = undefined;
   }
 }
 
@@ -135,6 +137,7 @@ async function scan(
   let at: number | undefined;
   const slices = new Slices(clock);
   for (;;) {
+    exchange.checkInterrupted();
     const wanted = limit - found.length;
     const sizeBytesMax = Math.max(1, room.sizeBytes);
     const options = { limit: wanted, sizeBytesMax, reverse, deadlineMs };

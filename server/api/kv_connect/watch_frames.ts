@@ -108,6 +108,10 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     this.#keys = parts.keys.map((key) => parts.kv.storedKey(key));
   }
 
+  get activity(): Exchange {
+    return this.#exchange;
+  }
+
   /** Reads the first frame. @throws {ShardError} */
   async begin(): Promise<void> {
     this.#countedOut = this.#exchange.resources.countStream(

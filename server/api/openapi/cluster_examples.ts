@@ -28,6 +28,25 @@ const upgrade = {
   standbys: [],
 };
 
+const stalledExport = {
+  id: "5f1c09a7be32-4m",
+  node: "node2",
+  thread: "front1",
+  port: "http",
+  kind: "stream",
+  operation: "listKeys",
+  shape: "order/*",
+  token: "9d2c41f07ab3e865",
+  tokenName: "reports",
+  address: "10.0.0.7",
+  ageMs: 48_210,
+  memoryBytes: 843_776,
+  waitsFor: "client",
+  holdsBack: "vacuum",
+  pinnedVersion: "2026-12-27T11:42:21.310422Z",
+  isWrite: false,
+};
+
 export const clusterExamples: Examples = {
   getUpgrade: { url: "/v1/admin/upgrade", response: upgrade },
   finalizeUpgrade: { url: "/v1/admin/upgrade/finalize", body: {}, response: upgrade },
@@ -186,6 +205,15 @@ export const clusterExamples: Examples = {
       slowRequestMs: 1000,
       missingNodes: [],
     },
+  },
+  listRunning: {
+    url: "/v1/running?min_age=1s",
+    response: { requests: [stalledExport], count: 1, missingNodes: [] },
+  },
+  cancelRunning: {
+    url: "/v1/admin/running/cancel",
+    body: { token: "reports" },
+    response: { cancelled: [stalledExport], count: 1, missingNodes: [] },
   },
   getOverview: {
     url: "/v1/overview",

@@ -110,6 +110,7 @@ export function problemsOf(route: Route): readonly ProblemCode[] {
     ["retry_scope_required", headers.includes("Idempotency-Key")],
     ["retry_scope_changed", headers.includes("Idempotency-Key")],
     ["overloaded", access !== "open"],
+    ["cancelled", access !== "open"],
     ["internal_error", true],
   ];
   const codes = derived.filter(([, applies]) => applies).map(([code]) => code);

@@ -1,5 +1,5 @@
 /**
- * Counts the entries that the range reads of a request examine.
+ * Counts the entries that the range reads of a request examine, and stops those of a cancelled request.
  *
  * @module
  */
@@ -14,7 +14,8 @@ export type RangeReads =
   & Pick<Database, "read">;
 
 /** Returns reads that add to the usage of a request. They check no permission. */
-export function meteredReads({ context, usage }: RequestView): RangeReads {
+export function meteredReads(request: RequestView): RangeReads {
+  const { context, usage } = request;
   const { clock } = context;
   const database = context.database as Omit<AppDatabase, "read"> & RangeReads;
   async function timed<Options extends Pick<QueryOptions, "onStep">, Found>(
@@ -22,14 +23,16 @@ export function meteredReads({ context, usage }: RequestView): RangeReads {
     read: (options: Options) => Promise<Found>,
     asked?: WastefulQuery,
   ): Promise<Found> {
+    request.checkInterrupted();
     const startMs = clock.monotonicMs();
     let stepCount = 0;
     const onStep = (sizeBytes: number): void => {
       stepCount++;
+      request.checkInterrupted();
       options.onStep?.(sizeBytes);
     };
     try {
-      return await read(options.onStep === undefined ? options : { ...options, onStep });
+      return await read({ ...options, onStep });
     } catch (error) {
       // Even the smallest read may have one step.
       if (stepCount > 1) {
@@ -62,7 +65,7 @@ export function meteredReads({ context, usage }: RequestView): RangeReads {
       usage.scanned(found.examinedCount, found.examinedBytes);
       return found;
     },
-    read: (name, request, options) => database.read(name, request, options),
-    watch: (request) => database.watch(request),
+    read: (name, asked, options) => database.read(name, asked, options),
+    watch: (asked) => database.watch(asked),
   };
 }

@@ -23,6 +23,8 @@ export interface RequestView {
   readonly response: { isCut: boolean };
   /** What the request accessed, for the audit log. */
   touched: Touched | undefined;
+  /** @throws {RequestError} `cancelled` if it is a read that an operator has cancelled. */
+  checkInterrupted(): void;
   header(name: string): string | null;
   /** Records the keys on which a check or a condition has failed. */
   failedChecks(keys: readonly string[]): void;

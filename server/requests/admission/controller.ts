@@ -88,6 +88,10 @@ export interface Applicant extends GraceApplicant {
   readonly isUnsheddable: boolean;
   /** Set for an eventual read, which must not queue behind requests that wait for a leader. */
   readonly needsNoLeader?: boolean;
+  /** Set if an operator can cancel it. */
+  readonly activity?: { readonly isCancelled: boolean };
+  /** Returns the error with which a cancellation ends it. */
+  cancellation?(): Error;
   /** Time spent in queues. This and the slot are set by the controller alone. */
   queuedMs: number;
   slot: Slot | undefined;
@@ -235,9 +239,28 @@ export class AdmissionController {
   /** Returns the number of queued requests, and how long the oldest has waited. */
   queued(): Pick<AdmissionStatus, "queuedCount" | "queueDelayMs"> {
     const nowMs = this.#clock.monotonicMs();
-    const slots = [...this.#waiting].flatMap((queue) => queue.items());
+    const slots = this.#queuedSlots();
     const sinceMs = slots.reduce((least, slot) => Math.min(least, slot.sinceMs), nowMs);
     return { queuedCount: slots.length, queueDelayMs: nowMs - sinceMs };
+  }
+
+  queuedApplicants(): Set<Applicant> {
+    return new Set(this.#queuedSlots().map(({ applicant }) => applicant));
+  }
+
+  /** Rejects the queued requests that an operator has cancelled. */
+  refuseCancelled(): void {
+    const nowMs = this.#clock.monotonicMs();
+    for (const slot of this.#queuedSlots()) {
+      if (slot.applicant.activity?.isCancelled !== true) continue;
+      this.#leave(slot, nowMs);
+      slot.granted?.reject(slot.applicant.cancellation?.());
+    }
+    if (this.#waiting.size > 0) this.#loop.drain();
+  }
+
+  #queuedSlots(): Slot[] {
+    return [...this.#waiting].flatMap((queue) => queue.items());
   }
 
   #newSlot(

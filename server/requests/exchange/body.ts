@@ -9,6 +9,7 @@
  * @module
  */
 import { type Clock, countBuffer, joinInSteps, runSteps } from "../../../storage/env/mod.ts";
+import { type Activity, cancelledError } from "../access/activity.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
 import { DirectRequest } from "../../formats/direct_request.ts";
 import { RequestError } from "../../formats/errors.ts";
@@ -39,6 +40,9 @@ export interface BodyOwner {
   /** End of the request's time, on the monotonic clock. */
   readonly deadlineMs: number;
   readonly caller: Pick<Caller, "tenant" | "isEnded">;
+  readonly activity?: Activity;
+  /** Returns the error with which a cancellation ends it. */
+  cancellation?(): Error;
   header(name: string): string | null;
   /** Returns the size of the largest body that fits within the memory limit. */
   fittingSizeBytes?(limits: BodyLimits): number;
@@ -157,10 +161,12 @@ export class BodyReader {
       const reading: TimeLimited = {
         kind: "body",
         endsAtMs: owner.deadlineMs,
+        activity: owner.activity,
         onTimeout: (reason) => {
           isAbandoned = true;
           onTimeout?.();
           if (reason === "revoked") return reject(tokenEnded());
+          if (reason === "cancelled") return reject(owner.cancellation?.() ?? cancelledError());
           reject(new RequestError("request_timeout", "Timed out waiting for the request body"));
         },
       };

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { finishSteps, parseUserJson } from "../../../storage/env/mod.ts";
+import { finishSteps, ignoring, parseUserJson } from "../../../storage/env/mod.ts";
 import {
   type Command,
   footprint,
@@ -14,12 +14,14 @@ import {
   primaryRole,
   type ServingRole,
 } from "../../node/mod.ts";
+import { type Activity, cancelledError } from "../access/activity.ts";
 import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger } from "../access/caller.ts";
 import type { QuotaLimits } from "../access/quotas.ts";
 import type { RequestView } from "../access/request_view.ts";
 import type { AppContext, WorkerContext } from "../context/context.ts";
 import type { MemoryAccount } from "../../transport/etcd_http2/memory.ts";
+import { canonicalAddress } from "../../formats/addresses.ts";
 import { parseBoolean } from "../../formats/booleans.ts";
 import {
   type ProblemBody,
@@ -49,6 +51,7 @@ import {
 import type { Delivery } from "./request_memory.ts";
 import { RequestResources, type ResourcePools } from "./request_resources.ts";
 import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
+import type { RouteDescription } from "./route.ts";
 import type { Timeouts } from "./timeouts.ts";
 import type { RequestCounts } from "../../telemetry/request_counts.ts";
 import { RequestUsage } from "../../telemetry/request_usage.ts";
@@ -102,7 +105,7 @@ export type MainExchange<Answer = never> = Exchange<Answer, AppContext>;
 
 /** One request and its answer. `Answer` is the type of the bodies that its holder may respond with. */
 export class Exchange<in Answer = never, out Context extends WorkerContext = WorkerContext>
-  implements RequestView {
+  implements Activity, RequestView {
   /** Exists only for the compiler. */
   declare readonly accepts: (body: Answer) => void;
   readonly context: Context;
@@ -158,7 +161,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   readonly connection: Connection | undefined;
   /** The rank of the audit on the node that the client has called. What follows is noted for it. */
   auditRank = 0;
-  /** That of the client, if the audit has asked for it early. */
+  /** That of the client, once `clientAddress` has been called, or the forwarding node has told it. */
   address: string | undefined;
   touched: Touched | undefined;
   /** The bodies of request and answer, where they are objects. */
@@ -174,6 +177,19 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   subject: Subject | undefined;
   /** Set if the process exports traces. */
   trace: RequestTrace | undefined;
+
+  /** Set by the pipeline. */
+  route: RouteDescription | undefined;
+  isCancelled = false;
+  runningId: string | undefined;
+  /** Its index in `RunningRequests`, or -1. */
+  runningIndex = -1;
+  /** The version that its snapshot keeps readable. */
+  pinnedVersion: number | undefined;
+  /** Set while the proxy looks for a node to serve it, or waits for that. */
+  isForwarding = false;
+  /** Set while another node has it. */
+  isAtOtherNode = false;
 
   readonly #host: ExchangeHost;
   #requestId: string | undefined;
@@ -239,6 +255,44 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   /** Name that operators see for what this request holds: the token, or the request without one. */
   get owner(): string {
     return this.caller.id === "" ? this.requestId : this.caller.id;
+  }
+
+  clientAddress(): string {
+    // Reading the address throws once the client has disconnected.
+    return this.address ??= canonicalAddress(
+      ignoring(Error, () => this.connection?.remoteAddr.hostname) ?? "",
+    );
+  }
+
+  /** True if it was cancelled, and can stop at any point because it changes nothing. */
+  get isInterrupted(): boolean {
+    return this.isCancelled && this.isRead;
+  }
+
+  /** @throws {RequestError} `cancelled` if it is interrupted. */
+  checkInterrupted(): void {
+    if (this.isInterrupted) throw cancelledError();
+  }
+
+  /** Marks it as cancelled. A read loses its admission slot and its time, and stops at its next step. */
+  cancel(): void {
+    this.isCancelled = true;
+    if (!this.isRead) return;
+    this.resources.leaveAdmission();
+    this.deadlineMs = Math.min(this.deadlineMs, this.context.clock.monotonicMs());
+  }
+
+  /**
+   * Returns the error for a cancellation before its work began. A write may be the retry of an attempt that was
+   * applied, unless its route takes an `Idempotency-Key` and it has none.
+   */
+  cancellation(): RequestError {
+    const isFirstAttempt = this.route?.headers?.includes("Idempotency-Key") === true &&
+      this.header("idempotency-key") === null;
+    if (this.isRead || isFirstAttempt) return cancelledError();
+    const message =
+      "The outcome is unknown: an administrator has cancelled this attempt of the write";
+    return new RequestError("outcome_unknown", message);
   }
 
   /** Returns a header by its name in lower case; `null` if there is none. */

@@ -7,6 +7,7 @@
  * @module
  */
 import { countBuffer, coverageMark, Reservation } from "../../../storage/env/mod.ts";
+import { type Activity, cancelledError } from "../access/activity.ts";
 import {
   type AdmissionController,
   type Applicant,
@@ -41,6 +42,7 @@ interface MemoryUser extends Applicant {
   readonly isRefusable: boolean;
   readonly delivery: Delivery | undefined;
   readonly isMultiplexed: boolean;
+  readonly activity?: Activity & { readonly isInterrupted: boolean; checkInterrupted(): void };
   checkToken(): void;
 }
 
@@ -100,6 +102,7 @@ export class RequestMemory implements Disposable {
   readonly work: Reservation;
   /** The part of `work` that is for the body, or for other bytes that the request keeps while it waits. */
   bodyBytes = 0;
+  isWaiting = false;
   readonly #host: MemoryHost;
   readonly #request: MemoryUser;
   /** For the response: of its HTTP/2 connection if it has one, and then of its tenant. */
@@ -155,9 +158,12 @@ export class RequestMemory implements Disposable {
     for (const one of this.#unsent ?? []) one.resize(0);
     // Small requests share this admission window. That of large bodies bounds their memory.
     if (slot?.flow.isLarge === false) admission.release(resources, sinceMs);
-    const isCancelled = (): boolean => closing.aborted || request.signal.aborted;
+    const isCancelled = (): boolean =>
+      closing.aborted || request.signal.aborted || resources.activity?.isInterrupted === true;
+    this.isWaiting = true;
     const isGranted = sinceMs < deadlineMs &&
       await shortage.reservation.grow(shortage.wantedBytes, { deadlineMs, isCancelled });
+    this.isWaiting = false;
     const isHeld = !isGranted || shortage.reservation !== this.work || this.#hasValues ||
       await admission.memory.prepareFor(
         shortage.addedBytes ?? shortage.wantedBytes - this.bodyBytes,
@@ -167,6 +173,7 @@ export class RequestMemory implements Disposable {
     await clock.yield();
     admission.countWait(resources, clock.monotonicMs() - sinceMs);
     resources.checkToken();
+    resources.activity?.checkInterrupted();
     if (!isGranted || admission.memory.isExhausted) throw admission.shed(shortage.message);
     if (isHeld) return;
     throw admission.shed(
@@ -329,7 +336,7 @@ export class RequestMemory implements Disposable {
    */
   stream(pieces: Iterator<Piece>, sizeBytes: number): ReadableStream<Piece> {
     const { context: { clock, config }, timeouts, memory: { responses } } = this.#host;
-    const { caller: { tenant }, isRefusable, delivery } = this.#request;
+    const { caller: { tenant }, isRefusable, delivery, activity } = this.#request;
     const reservations = this.#responseReservations();
     // Without a memory limit, nothing else bounds the responses that were admitted together.
     const isExcessive = responses.reserved.usedBy(tenant) > 2 * config.answerSizeBytesInFlightMax;
@@ -351,6 +358,11 @@ export class RequestMemory implements Disposable {
     delivery?.completed?.catch(() => {}).then(() => ofConnection?.resize(0));
     let readAtMs = clock.monotonicMs();
     let reading: TimeLimited;
+    // Only the etcd port can tell its client the reason.
+    const cancellationOf = (): Error =>
+      isRefusable
+        ? cancelledError()
+        : new RequestError("outcome_unknown", "The response was cancelled");
     const end = (): void => {
       // The runtime may keep the stream.
       pieces = [].values();
@@ -362,14 +374,20 @@ export class RequestMemory implements Disposable {
         start(controller): void {
           reading = {
             kind: "answer",
+            activity,
+            bufferedBytes: sizeBytes,
             get endsAtMs(): number {
               const isInTheWay = responses.hasWaiters &&
                 !responses.reserved.hasRoom(tenant, sizeBytes);
               return readAtMs + Math.min(config.streamIdleMs, isInTheWay ? stalledMs : Infinity);
             },
-            onTimeout(): void {
+            onTimeout(reason): void {
               end();
-              controller.error(new Error("Timed out waiting for the client to read"));
+              controller.error(
+                reason === "cancelled"
+                  ? cancellationOf()
+                  : new Error("Timed out waiting for the client to read"),
+              );
             },
           };
           timeouts.add(reading);

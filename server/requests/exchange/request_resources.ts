@@ -5,6 +5,7 @@
  * @module
  */
 import { Reservation, type Shares } from "../../../storage/env/mod.ts";
+import type { Activity, WaitReason } from "../access/activity.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
 import { isLimited, type Rates } from "../access/rates.ts";
 import {
@@ -58,8 +59,10 @@ export interface ResourcePools extends MemoryHost {
 }
 
 /** The request that is charged. Admission may extend its deadline, and changes nothing else. */
-export interface ResourceUser extends Pick<BodyOwner, "request" | "startedAtMs" | "header"> {
-  readonly caller: Caller;
+export interface ResourceUser extends Activity, Pick<BodyOwner, "request" | "header"> {
+  readonly isInterrupted: boolean;
+  checkInterrupted(): void;
+  cancellation(): Error;
   readonly connection: Delivery & { readonly isHttp2?: boolean } | undefined;
   readonly hasDefaultTimeout: boolean;
   readonly usage: RequestUsage;
@@ -110,6 +113,8 @@ export class RequestResources implements Applicant, BodyOwner {
   waitedMs: number = zeroMs;
   /** Sees the body before admission, and may change `workload` and `needsNoLeader`. It must not throw. */
   classify: ((body: Uint8Array) => void) | undefined;
+  /** Set during `wait`. */
+  awaited: WaitReason | undefined;
   // `Applicant` describes these four.
   needsNoLeader = false;
   isUnsheddable = false;
@@ -120,6 +125,8 @@ export class RequestResources implements Applicant, BodyOwner {
   readonly #user: ResourceUser;
   #memory: RequestMemory | undefined;
   #connectionUse: ConnectionUse | undefined;
+  /** The memory of its streams and queries. */
+  #accounts: Set<{ readonly sizeBytes: number }> | undefined;
   #hasPlace = false;
   #outlastsResponse = false;
   #isBodyPassed = false;
@@ -137,6 +144,24 @@ export class RequestResources implements Applicant, BodyOwner {
 
   get caller(): Caller {
     return this.#user.caller;
+  }
+
+  get activity(): ResourceUser {
+    return this.#user;
+  }
+
+  cancellation(): Error {
+    return this.#user.cancellation();
+  }
+
+  /** The memory that is reserved for it, except that of a large response. */
+  get heldBytes(): number {
+    const accounts = [this.#memory?.upload, this.#memory?.work, ...this.#accounts ?? []];
+    return accounts.reduce((sum, account) => sum + (account?.sizeBytes ?? 0), 0);
+  }
+
+  get waitsForMemory(): boolean {
+    return this.#memory?.isWaiting === true;
   }
 
   get hasDefaultTimeout(): boolean {
@@ -486,8 +511,10 @@ export class RequestResources implements Applicant, BodyOwner {
     const { tenant } = this.caller;
     const shares = this.#pools[kind];
     shares.take(tenant, count);
-    const release = this.#pools.open.charge(tenant, requestBytes + count * openSizes.watch);
+    const account = this.#counted({ sizeBytes: requestBytes + count * openSizes.watch });
+    const release = this.#pools.open.charge(tenant, account.sizeBytes);
     return () => {
+      this.#accounts?.delete(account);
       shares.give(tenant, count);
       release();
     };
@@ -495,7 +522,12 @@ export class RequestResources implements Applicant, BodyOwner {
 
   /** Returns the account for the unread chunks of a stream. The caller disposes of it. */
   streamChunks(): StreamChunks {
-    return new StreamChunks(this.#pools.memory.stream_chunks, this.caller.tenant);
+    return this.#counted(new StreamChunks(this.#pools.memory.stream_chunks, this.caller.tenant));
+  }
+
+  #counted<Account extends { readonly sizeBytes: number }>(account: Account): Account {
+    (this.#accounts ??= new Set()).add(account);
+    return account;
   }
 
   /**
@@ -512,7 +544,7 @@ export class RequestResources implements Applicant, BodyOwner {
       config.querySizeBytesInFlightMax,
       Math.max(admission.memory.plan.poolBytesMax.queries, 4 * config.valueSizeBytesMax),
     );
-    const reservation = new Reservation(queries, caller.tenant);
+    const reservation = this.#counted(new Reservation(queries, caller.tenant));
     let [isStreaming, isEnded] = [false, false];
     let neededBytes = 0;
     return {
@@ -557,7 +589,10 @@ export class RequestResources implements Applicant, BodyOwner {
    *
    * @throws {RequestError} `overloaded`.
    */
-  async wait<Result>(waiting: () => Promise<Result>): Promise<Result> {
+  async wait<Result>(
+    waiting: () => Promise<Result>,
+    awaited: WaitReason = "change",
+  ): Promise<Result> {
     const { clock } = this.#pools.context;
     this.admitStream("watches", 1, openSizes.wait);
     const onEnd = this.countStream("watches", 1, openSizes.wait);
@@ -565,9 +600,11 @@ export class RequestResources implements Applicant, BodyOwner {
     this.#memory?.work.resize(0);
     this.#leave();
     const fromMs = clock.monotonicMs();
+    this.awaited = awaited;
     try {
       return await waiting();
     } finally {
+      this.awaited = undefined;
       this.waitedMs += clock.monotonicMs() - fromMs;
       onEnd();
     }

@@ -21,6 +21,10 @@ export class StreamChunks implements Disposable {
     this.#reservation = new Reservation(pool, tenant);
   }
 
+  get sizeBytes(): number {
+    return this.#reservation.sizeBytes;
+  }
+
   /** Waits until a chunk may be produced, or the stream has ended. Returns undefined if that needs no wait. */
   admit(sizeBytes: number = unknownSizeBytes): Promise<unknown> | undefined {
     const totalBytes = bufferedCount * sizeBytes;

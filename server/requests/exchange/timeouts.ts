@@ -11,10 +11,11 @@
  * @module
  */
 import type { Clock, Timer } from "../../../storage/env/mod.ts";
+import type { Activity } from "../access/activity.ts";
 import type { Caller } from "../access/caller.ts";
 
 /** Reason for which work is ended. `revoked` stands for each end of a secret. */
-export type TimeoutReason = "expired" | "closing" | "revoked";
+export type TimeoutReason = "expired" | "closing" | "revoked" | "cancelled";
 
 /** Work with a time limit. */
 export interface TimeLimited {
@@ -36,6 +37,10 @@ export interface TimeLimited {
   place?: number;
   /** Set by {@linkcode Timeouts} alone. */
   caller?: Pick<Caller, "isEnded"> & Partial<Pick<Caller, "tenant">>;
+  /** Set if operators can list and cancel it. */
+  readonly activity?: Activity;
+  /** Memory that it holds, and that the resources of its request do not count. */
+  readonly bufferedBytes?: number;
   /** Set if the work may be ended for its memory. It is then called instead of `onTimeout`, and must not throw. */
   onDisplaced?(): void;
   /** Must not throw. */
@@ -72,6 +77,11 @@ export class Timeouts {
     return this.#isClosed;
   }
 
+  /** All work, in no order. */
+  get works(): readonly TimeLimited[] {
+    return this.#works;
+  }
+
   /** Returns how much work of a kind there is. Looks at all of it. */
   countOf(kind: TimeLimited["kind"]): number {
     return this.#works.filter((work) => work.kind === kind).length;
@@ -94,6 +104,9 @@ export class Timeouts {
   /** Watches over work until it is removed, its time is over, or the secret of its caller ends. */
   add(work: TimeLimited, caller?: TimeLimited["caller"]): void {
     if (caller?.isEnded === true) return work.onTimeout("revoked");
+    if (work.activity?.isCancelled === true) return work.onTimeout("cancelled");
+    // The runtime forgets the address once the response has begun.
+    if (work.kind !== "body") work.activity?.clientAddress();
     work.caller = caller;
     if (this.#isClosed && endsAtClosing(work)) return work.onTimeout("closing");
     work.place ??= this.#works.push(work) - 1;
@@ -110,6 +123,13 @@ export class Timeouts {
   endRevoked(): void {
     for (const work of this.#works.filter(({ caller }) => caller?.isEnded)) {
       this.#end(work, "revoked");
+    }
+  }
+
+  /** Ends the work that an operator has cancelled. */
+  endCancelled(): void {
+    for (const work of this.#works.filter(({ activity }) => activity?.isCancelled)) {
+      this.#end(work, "cancelled");
     }
   }
 

@@ -4,7 +4,8 @@
  * ```
  * http      varint length, head as JSON | body
  *   answer  varint length, head as JSON | body
- * head      [method, path and query, headers, id of the body, rank of the audit, id of the request]
+ * head      [method, path and query, headers, id of the body, rank of the audit, id of the request,
+ *            address of the client]
  *   answer  [status, headers, id of the body, subject for the audit]
  * http_cancel  the id of a request whose response nobody awaits any more, as decimal digits
  * ```
@@ -48,6 +49,8 @@ export class PassedRequest extends Request {
   override readonly url: string;
   /** The rank of that node's audit. An older one sends none. */
   auditRank = 0;
+  /** That of the client. An older node sends none. */
+  address = "";
   /** Set once it is answered, if that node may write a line. */
   subject: Subject | undefined;
 
@@ -157,11 +160,13 @@ export class PassedRequests {
     const bodyId = isWhole ? 0 : this.#bodies.send(nodeId, ReadableStream.from(piecesOf(body)));
     const target = query === "" ? path : `${path}?${query}`;
     const id = ++this.#lastId;
-    const head = [request.method, target, [...headers], bodyId, exchange.auditRank, id] as const;
+    const [rank, address] = [exchange.auditRank, exchange.clientAddress()];
+    const head = [request.method, target, [...headers], bodyId, rank, id, address] as const;
     const message = encode(head, isWhole ? body : null);
     const unwatch = options.signal === undefined
       ? this.#cancelOnDisconnect(nodeId, id, request)
       : this.#cancelOnAbort(nodeId, id, options.signal);
+    exchange.isAtOtherNode = true;
     try {
       const deadlineMs = clock.monotonicMs() + leftMs + graceMs;
       const answer = await this.#peers.call(nodeId, kind, message, { deadlineMs });
@@ -171,6 +176,7 @@ export class PassedRequests {
       if (this.#peers.isConnected(nodeId)) this.#cancel(nodeId, id);
       throw error;
     } finally {
+      exchange.isAtOtherNode = false;
       unwatch();
       if (bodyId !== 0) this.#bodies.end(bodyId);
     }
@@ -246,9 +252,8 @@ export class PassedRequests {
   }
 
   async #answer(source: NodeId, message: Uint8Array): Promise<Uint8Array> {
-    const { head: [method, target, given, bodyId, auditRank = 0, requestId], body } = decode(
-      message,
-    );
+    const { head, body } = decode(message);
+    const [method, target, given, bodyId, auditRank = 0, requestId, address = ""] = head;
     const headers = new Headers(given as [string, string][]);
     const cancelled = new AbortController();
     const request = new PassedRequest(target as string, {
@@ -260,6 +265,7 @@ export class PassedRequests {
         : this.#bodies.receive(source, bodyId as number, { endsAtClosing: false }),
     });
     request.auditRank = auditRank as number;
+    request.address = address as string;
     const running = this.#running.getOrInsertComputed(source, () => new Map());
     running.set(requestId, cancelled);
     if (!this.#peers.isConnected(source)) cancelled.abort();

@@ -21,6 +21,7 @@
  * @module
  */
 import { type CallEffect, isUncertain, retry, ShardError, untilReplaced } from "../../node/mod.ts";
+import { cancelledError } from "../access/activity.ts";
 import { tokenEnded } from "../access/caller.ts";
 import type { AppContext } from "../context/context.ts";
 import { RequestError } from "../../formats/errors.ts";
@@ -143,7 +144,9 @@ export class Proxy {
     const effect = isReadOnly ? "read" : name === undefined ? "once" : "idempotent";
     const troubles = new Set<string>();
     const passed: Passed = { traits, exchange, body, name, effect, troubles, isInDoubt: false };
-    const isClosing = () => closing.aborted || request.signal.aborted;
+    // This node can cancel a request only between its attempts.
+    const isCancelled = () => exchange.isCancelled && (isReadOnly || waitMs > 0);
+    const isClosing = () => closing.aborted || request.signal.aborted || isCancelled();
     this.#counts.forwardedCount++;
     let attemptCount = 0;
     const run = () =>
@@ -151,13 +154,16 @@ export class Proxy {
         if (attemptCount++ > 0) this.#counts.retriedCount++;
         return waitMs > 0 ? this.#attemptLongPoll(passed) : this.#attempt(passed);
       }, { effect, deadlineMs, clock, isClosing });
+    exchange.isForwarding = true;
     try {
       return await (waitMs > 0
         ? exchange.resources.wait(() => untilRevoked(exchange, run()))
         : run());
     } catch (error) {
       this.#counts.failedCount++;
-      throw problemOf(error, passed);
+      throw isCancelled() && !passed.isInDoubt ? cancelledError() : problemOf(error, passed);
+    } finally {
+      exchange.isForwarding = false;
     }
   }
 

@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { ignoring, type Timer } from "../../../storage/env/mod.ts";
+import type { Timer } from "../../../storage/env/mod.ts";
 import { type AppConfig, type AppContext, auditLevels } from "../context/context.ts";
 import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../exchange/exchange.ts";
@@ -66,7 +66,7 @@ export class AuditFilter {
   began(route: RouteDescription, exchange: Exchange): void {
     const { auditRank } = exchange;
     if (auditRank > ranks.admin && rankOf(route) <= auditRank) {
-      exchange.address = addressOf(exchange);
+      exchange.clientAddress();
     }
   }
 
@@ -77,7 +77,7 @@ export class AuditFilter {
     if (auditRank === 0) return;
     if (lateStatus !== undefined) {
       exchange.lateStatus = undefined;
-      const address = addressOf(exchange);
+      const address = exchange.clientAddress();
       return void lateStatus.then((status) => this.saw({ ...ended, status, address }));
     }
     const isRefused = refusals.has(status);
@@ -163,7 +163,7 @@ export class Audit extends AuditFilter {
   }
 
   #lineOf(
-    { route, exchange, status, address = addressOf(exchange) }: Ended,
+    { route, exchange, status, address = exchange.clientAddress() }: Ended,
     fields: string,
   ): string {
     const ms = Math.floor(this.#context.clock.wallMicros() / 1_000);
@@ -206,7 +206,7 @@ export class Audit extends AuditFilter {
     if (allowance === undefined || allowance.leftBytes > 0) return false;
     const { addresses } = allowance;
     allowance.count++;
-    if (addresses.size < addressCountMax) addresses.add(address ?? addressOf(exchange));
+    if (addresses.size < addressCountMax) addresses.add(address ?? exchange.clientAddress());
     this.#floodTimer ??= this.#context.clock.setTimer(floodMs, () => this.#tellFloods());
     return true;
   }
@@ -227,17 +227,11 @@ export class Audit extends AuditFilter {
 
 /** Returns all that `saw` needs of a request, as plain data for the main thread. */
 export function plainOf(
-  { route, exchange, rank, status, address = addressOf(exchange) }: Ended,
+  { route, exchange, rank, status, address = exchange.clientAddress() }: Ended,
 ): object {
   const { auditRank, isPartlyRefused, requestId, caller: { id, tenant, rights } } = exchange;
   const subject = subjectOf(route, exchange, { status, isOrder: rank === ranks.admin });
   const caller = { id, tenant, rights: { isAll: rights.isAll } };
   const told = { auditRank, isPartlyRefused, requestId, subject, caller };
   return { route: { operation: route.operation }, exchange: told, rank, status, address };
-}
-
-/** Returns the address of the client; empty without one. */
-function addressOf({ address, connection }: Exchange): string {
-  // Reading the address throws once the client has disconnected.
-  return ignoring(Error, () => address ?? connection?.remoteAddr.hostname ?? "") ?? "";
 }

@@ -20,10 +20,11 @@ import { moveCounts } from "../../telemetry/request_counts.ts";
 import { RouteMeter } from "../../telemetry/route_meter.ts";
 import { RequestError } from "../../formats/errors.ts";
 import { Audit } from "./audit.ts";
+import { ClusterRequests, type RunningWorkers } from "./cluster_requests.ts";
 import { type Figures, RequestPipeline } from "./serve.ts";
 
 /** The statistics of the HTTP workers, for the monitoring routes. */
-export interface FrontsView {
+export interface FrontsView extends RunningWorkers {
   /** The gauges that each worker has last reported. */
   readonly gauges: readonly Figures["gauges"][];
   /** Resolves once the workers have reported their statistics. It does not wait for a busy one. */
@@ -45,6 +46,8 @@ export class RequestServer extends RequestPipeline<AppContext> {
   fronts: FrontsView | undefined;
   /** Forwards requests to other nodes. */
   readonly proxy: Proxy;
+  /** The running requests of all nodes. */
+  readonly allRunning: ClusterRequests = new ClusterRequests(this);
   /** False if this node handles every request itself. */
   readonly #mayForward: boolean;
 

@@ -60,6 +60,11 @@ export function shapeText({ pattern, detail }: Shape): string {
   return decoder.decode(latin1Bytes(pattern && detail ? `${pattern} ${detail}` : pattern + detail));
 }
 
+/** Returns the readable shape of a request that the pipeline serves. */
+export function shapeTextOf(exchange: Exchange): string {
+  return exchange.route === undefined ? "" : shapeText(shapeOf(exchange.route, exchange));
+}
+
 /** Returns the shape for diagnostic logs. Keys are a `*`, because any segment may be a secret or a person's name. */
 export function loggedShape(route: RouteDescription, exchange: Exchange): string {
   const { pattern, detail } = shapeOf(route, exchange);

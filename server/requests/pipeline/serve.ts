@@ -16,6 +16,7 @@
  * @module
  */
 import { noteRequest, Slots } from "../../../storage/env/mod.ts";
+import { cancelledError } from "../access/activity.ts";
 import { Authenticator } from "../access/authenticator.ts";
 import type { QuotaLimits } from "../access/quotas.ts";
 import { Rates } from "../access/rates.ts";
@@ -61,6 +62,7 @@ import {
 } from "./first_copy_guard.ts";
 import { RequestRecorder } from "./request_recorder.ts";
 import { admitOnSecondary, roleRefusalOf, showsData, stateRole } from "./role_guard.ts";
+import { RunningRequests } from "./running_requests.ts";
 import { foreignSessionOf } from "./session_guard.ts";
 
 type Reply = Response | Promise<Response>;
@@ -104,6 +106,7 @@ export abstract class RequestPipeline<Context extends WorkerContext>
   readonly authenticator: Authenticator;
   abstract readonly audit: AuditFilter;
   readonly recorder: RequestRecorder = new RequestRecorder(this);
+  readonly running: RunningRequests = new RunningRequests(this);
   readonly #entryChecks: EntryChecks;
   readonly #advice = new AdviceStep();
   /** Makes request IDs unique across threads and restarts. */
@@ -203,6 +206,7 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     // A request that is admitted later, after its upload, must not count the upload as latency.
     exchange.resources.arrivalMs = undefined;
     if (!(reply instanceof Promise)) return this.#respond(route, exchange, reply);
+    this.running.add(exchange);
     return reply.then(
       (response) => this.#respond(route, exchange, response),
       (error) => this.#handleError(route, exchange, error),
@@ -218,6 +222,8 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     const exchange = new Exchange<never, Context>(this, request, connection);
     exchange.auditRank = request instanceof PassedRequest ? request.auditRank : this.audit.rank;
     exchange.trace = tracing?.startRequest(route, request, this.context.config.nodeName);
+    if (request instanceof PassedRequest) exchange.address = request.address;
+    exchange.route = route;
     exchange.isRead = route.traits.retry === "always";
     this.audit.began(route, exchange);
     this.#inWorkCount++;
@@ -248,6 +254,7 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     const canRetry = error instanceof ShortageError && exchange.method === "GET" &&
       error.reservation.pool !== this.memory.queries;
     if (!canRetry) return this.#respond(route, exchange, errorResponse(route, exchange, error));
+    this.running.add(exchange);
     return exchange.resources.memory.waitAfter(error)
       .then(() => this.#dispatch(route, exchange))
       .then(
@@ -261,6 +268,7 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     if (exchange.advisers !== undefined) {
       return this.#advice.run(exchange).then(() => this.#respond(route, exchange, response));
     }
+    if (exchange.isCancelled) response = responseAfterCancellation(route, exchange, response);
     if (showsIncompleteData(route, exchange, response)) {
       response.body?.cancel().catch(() => {});
       exchange.response.resetSession(exchange.givenSession);
@@ -301,9 +309,18 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     const { status } = response;
     const nowMs = clock.monotonicMs();
     exchange.resources.release(status, nowMs);
+    if (exchange.lateStatus === undefined) this.running.remove(exchange);
+    else this.#listUntil(exchange, exchange.lateStatus);
     if (--this.#inWorkCount === 0) this.#idle?.resolve();
     this.recorder.record(route, exchange, status, nowMs);
     return response;
+  }
+
+  /** Lists a request whose work goes on after its response has begun. */
+  #listUntil(exchange: Exchange, ended: Promise<unknown>): void {
+    exchange.clientAddress();
+    this.running.add(exchange);
+    ended.then(() => this.running.remove(exchange));
   }
 
   /** True if a request was answered since `takeFigures`. */
@@ -338,6 +355,17 @@ export abstract class RequestPipeline<Context extends WorkerContext>
       watchesOpen: timeouts.countOf("watch"),
     };
   }
+}
+
+/** A cancelled read fails as such however it has ended. After any other error, its client would try again. */
+function responseAfterCancellation(
+  route: RouteDescription,
+  exchange: Exchange,
+  response: Response,
+): Response {
+  if (!exchange.isInterrupted || exchange.lateStatus !== undefined) return response;
+  response.body?.cancel().catch(() => {});
+  return errorResponse(route, exchange, cancelledError());
 }
 
 function readHeaders(route: RouteDescription, exchange: Exchange): void {

@@ -19,7 +19,7 @@ type Reasons = Readonly<Record<string, RegExp>>;
 
 const routeReasons: Reasons = {
   "It describes one node, or has a bounded result":
-    /^(get(Identity|Hot|Top|Requests|Nodes|Series|Events|Cluster|ShardMap|Holders|Token|Live|Ready|ReplicasReady|Leader|Primary|Replica|Home|DashboardFile|OpenApi|Docs|Statistics|AuditSeals)|locateKey|listJobs|recordUndo)$/,
+    /^(get(Identity|Hot|Top|Requests|Nodes|Series|Events|Cluster|ShardMap|Holders|Token|Live|Ready|ReplicasReady|Leader|Primary|Replica|Home|DashboardFile|OpenApi|Docs|Statistics|AuditSeals)|locateKey|(list|cancel)Running|listJobs|recordUndo)$/,
   "It reads or changes one of a bounded number of rules or settings":
     /^((list|set|remove)Polic(y|ies)|(get|remove)Retention|listQuotas|removeQuota|listIndexes|dropIndex|(set|remove)Partitions|listTokens|rotateToken|(set|remove)TokenLimit|(get|create|delete)RestorePoints?|(get|change)BackupPolicy|forgetArchive|getLinks|(remove|pause|resume)Link|(get|finalize)Upgrade)$/,
   "A row reaches it through the CLI, Deno KV or the helpers of its program":

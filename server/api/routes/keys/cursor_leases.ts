@@ -22,6 +22,8 @@ import { type KeyRange, ShardError, type SnapshotHold } from "../../../node/mod.
 import { seedFromHost, type Slots } from "../../../../storage/env/mod.ts";
 import type { WorkerContext } from "../../../requests/context/context.ts";
 import { RequestError } from "../../../formats/errors.ts";
+import type { CursorActivity } from "../../../requests/exchange/cursor_activity.ts";
+import type { RunningRequests } from "../../../requests/pipeline/running_requests.ts";
 import { type OpenMemory, openSizes } from "../../../requests/exchange/open_memory.ts";
 import type { TimeLimited, Timeouts } from "../../../requests/exchange/timeouts.ts";
 import { cursorLeaseMs } from "../../../formats/limits.ts";
@@ -40,6 +42,9 @@ export interface PagedList {
   readonly range: KeyRange;
 }
 
+/** Describes the list to operators. It is called once its own lease is held, while its page is still in flight. */
+export type ListDescriber = (list: PagedList) => CursorActivity;
+
 /** A snapshot keeps its version and all later ones readable. */
 interface Lease extends TimeLimited {
   readonly hold: SnapshotHold;
@@ -47,6 +52,7 @@ interface Lease extends TimeLimited {
 
 interface OwnLease extends Lease {
   readonly list: PagedList;
+  activity: CursorActivity | undefined;
   /** Set once another list relies on it. The last page then does not end it. */
   isBorrowed: boolean;
   /** Returns its slot, its memory and its snapshot. */
@@ -66,6 +72,7 @@ const periodMs = 20_000;
 export interface CursorLimits {
   readonly cursors: Slots;
   readonly open: OpenMemory;
+  readonly running: Pick<RunningRequests, "checkCursor">;
 }
 
 /** Leases of one thread. */
@@ -75,12 +82,18 @@ export class CursorLeases {
   /** Counts own leases, including those that still wait for their snapshot. */
   readonly #slots: Slots;
   readonly #memory: OpenMemory;
+  readonly #running: CursorLimits["running"];
   readonly #own = new Map<number, OwnLease>();
   #common: CommonLease | undefined;
   /** The last own leases that an operator has released. Their lists would otherwise pin the version again. */
   readonly #releasedIds = new Set<number>();
 
-  constructor(context: WorkerContext, timeouts: Timeouts, { cursors, open }: CursorLimits) {
+  constructor(
+    context: WorkerContext,
+    timeouts: Timeouts,
+    { cursors, open, running }: CursorLimits,
+  ) {
+    this.#running = running;
     this.#slots = cursors;
     this.#memory = open;
     this.#context = context;
@@ -88,14 +101,14 @@ export class CursorLeases {
   }
 
   /** Tries to keep the version of a first page. Returns false if it has been vacuumed since. */
-  open(list: PagedList): Promise<boolean> {
-    return this.#keep(list, plentyRatios.firstPage);
+  open(list: PagedList, describe: ListDescriber): Promise<boolean> {
+    return this.#keep(list, plentyRatios.firstPage, describe);
   }
 
   /**
    * Returns the list that a cursor continues, once its version can be read on this node.
    *
-   * @throws {RequestError} `cursor_expired`, `invalid_request`.
+   * @throws {RequestError} `cancelled`, `cursor_expired`, `invalid_request`.
    */
   async resume(list: PagedList, deadlineMs: number): Promise<PagedList> {
     this.#checkNotReleased(list);
@@ -118,8 +131,9 @@ export class CursorLeases {
   async read<Page>(
     list: PagedList,
     readPage: (snapshot: SnapshotHold) => Promise<Page>,
+    describe: ListDescriber,
   ): Promise<Page> {
-    await this.#keep(list, plentyRatios.laterPage);
+    await this.#keep(list, plentyRatios.laterPage, describe);
     const lease = this.#leaseOf(list);
     try {
       if (lease !== undefined) return await readPage(lease.hold);
@@ -147,7 +161,7 @@ export class CursorLeases {
   }
 
   /** Returns false if the version turns out to be vacuumed. */
-  async #keep(list: PagedList, plentyRatio: number): Promise<boolean> {
+  async #keep(list: PagedList, plentyRatio: number, describe: ListDescriber): Promise<boolean> {
     const lease = this.#leaseOf(list);
     if (lease !== undefined) {
       this.#extend(lease);
@@ -158,7 +172,7 @@ export class CursorLeases {
       const isScarce = !fits ||
         this.#slots.used >= plentyRatio * this.#context.config.cursorCountMax;
       if (isScarce && await this.#joinCommon(list.version)) return true;
-      if (fits && this.#slots.hasRoom(list.tenant)) await this.#openOwn(list);
+      if (fits && this.#slots.hasRoom(list.tenant)) await this.#openOwn(list, describe);
       else this.#borrow(list);
       return true;
     } catch (error) {
@@ -167,7 +181,7 @@ export class CursorLeases {
     }
   }
 
-  async #openOwn(list: PagedList): Promise<void> {
+  async #openOwn(list: PagedList, describe: ListDescriber): Promise<void> {
     const { owner, tenant, leaseId, version, range } = list;
     using undo = new DisposableStack();
     this.#slots.take(tenant);
@@ -192,10 +206,11 @@ export class CursorLeases {
       kind: "cursor",
       list,
       hold,
+      activity: describe(list),
       isBorrowed: false,
       charges: undo.move(),
       endsAtMs: 0,
-      onTimeout: () => this.#endOwn(lease),
+      onTimeout: (reason) => reason === "cancelled" ? this.#cancel(lease) : this.#endOwn(lease),
     };
     this.#own.set(leaseId, lease);
     this.#extend(lease);
@@ -268,6 +283,13 @@ export class CursorLeases {
     this.#timeouts.add(lease);
   }
 
+  /** A lease that other lists rely on stays until it expires, but no longer belongs to its own. */
+  #cancel(lease: OwnLease): void {
+    if (!lease.isBorrowed) return this.#endOwn(lease);
+    lease.activity = undefined;
+    this.#timeouts.add(lease);
+  }
+
   #endOwn(lease: OwnLease): void {
     this.#own.delete(lease.list.leaseId);
     this.#timeouts.remove(lease);
@@ -288,7 +310,8 @@ export class CursorLeases {
     if (this.#releasedIds.size > config.cursorCountMax) this.#releasedIds.delete(oldest);
   }
 
-  #checkNotReleased({ leaseId }: PagedList): void {
+  #checkNotReleased({ callerId, leaseId }: PagedList): void {
+    this.#running.checkCursor(callerId, leaseId);
     if (!this.#releasedIds.has(leaseId) && !this.#context.commons?.hasLeaseEnded(leaseId)) return;
     const message = "Cannot use the cursor: its snapshot was released by an operator";
     throw new RequestError("cursor_expired", message);

@@ -18,6 +18,7 @@ import {
   type Watch,
   type WatchBatch,
 } from "../../../node/mod.ts";
+import { cancelledError } from "../../../requests/access/activity.ts";
 import { tokenEnded } from "../../../requests/access/caller.ts";
 import { RequestError } from "../../../formats/errors.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
@@ -128,22 +129,25 @@ async function hadValue(exchange: Exchange, key: string, at: number): Promise<bo
 /**
  * Resolves with `waited`, or with "over" at the end of the time and once the client has gone.
  *
- * @throws {RequestError} `overloaded`, `stopping`, `unauthorized`.
+ * @throws {RequestError} `cancelled`, `overloaded`, `stopping`, `unauthorized`.
  */
 export async function inTime<Result>(
-  { timeouts, caller, request: { signal } }: Exchange,
+  exchange: Exchange,
   endsAtMs: number,
   waited: Promise<Result>,
 ): Promise<Result | "over"> {
+  const { timeouts, caller, request: { signal } } = exchange;
   const { promise: ended, resolve, reject } = Promise.withResolvers<"over">();
   const end = () => resolve("over");
   const waiting: TimeLimited = {
     kind: "watch",
     endsAtMs,
+    activity: exchange,
     onDisplaced: () => reject(openMemoryShortage("watches")),
     onTimeout(reason) {
       if (reason === "expired") return end();
       if (reason === "revoked") return reject(tokenEnded());
+      if (reason === "cancelled") return reject(cancelledError());
       reject(new RequestError("stopping", "Cannot wait for a change: the server is stopping"));
     },
   };

@@ -20,6 +20,8 @@ import { cutRange, readsOf } from "../../../requests/access/cut.ts";
 import { forbidden } from "../../../requests/access/rights.ts";
 import type { WorkerContext } from "../../../requests/context/context.ts";
 import { RequestError } from "../../../formats/errors.ts";
+import { CursorActivity } from "../../../requests/exchange/cursor_activity.ts";
+import { shapeTextOf } from "../../../requests/pipeline/request_shape.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
 import {
   answerInSlices,
@@ -529,21 +531,23 @@ async function answerPage(
     { owner, callerId, tenant, leaseId, version, range }
   );
   const read = (snapshot?: SnapshotHold) => scan(exchange, request, snapshot);
+  const describe = ({ leaseId, version }: PagedList): CursorActivity =>
+    new CursorActivity(exchange, { leaseId, version, shape: shapeTextOf(exchange) });
   let list: PagedList | undefined;
   if (token !== undefined) {
     checkTimeline(exchange, token);
     list = await leases.resume(listAt(token.version, token.leaseId), deadlineMs);
   }
-  let page = await (list === undefined ? read() : leases.read(list, read));
+  let page = await (list === undefined ? read() : leases.read(list, read, describe));
   if (page.hasMore && list === undefined) {
     list = listAt(page.version);
-    if (!await leases.open(list) && request.at === undefined) {
+    if (!await leases.open(list, describe) && request.at === undefined) {
       // The version was vacuumed since the page was read: hold a new one, and read the page again.
       const { freshness } = request;
       const newer = listAt(await exchange.context.database.fresh({ deadlineMs, freshness }));
-      if (await leases.open(newer)) {
+      if (await leases.open(newer, describe)) {
         list = newer;
-        page = await leases.read(list, read);
+        page = await leases.read(list, read, describe);
       }
     }
   }

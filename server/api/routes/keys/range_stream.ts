@@ -3,7 +3,7 @@
  *
  * A piece of the range is read only when the client has taken the piece before it, so a slow client
  * costs the memory of one piece. The stream ends early when the client goes or stops reading, when the
- * server stops, and when an operator releases its snapshot. Unless the client has gone, the last line
+ * server stops, and when an operator cancels it or releases its snapshot. Unless the client has gone, the last line
  * is then a problem: so a client can tell a cut stream from a whole one.
  *
  * Invariant: the snapshot is released exactly once, however the stream ends.
@@ -18,6 +18,7 @@ import {
   type SnapshotHold,
   type StoredEntry,
 } from "../../../node/mod.ts";
+import { type Activity, cancelledError } from "../../../requests/access/activity.ts";
 import { readsOf } from "../../../requests/access/cut.ts";
 import { tokenEnded } from "../../../requests/access/caller.ts";
 import type { WorkerContext } from "../../../requests/context/context.ts";
@@ -103,6 +104,7 @@ export async function openStream(
     },
   );
   unanswered.defer(() => hold.release());
+  exchange.pinnedVersion = hold.version;
   exchange.sawVersion(hold.version, range);
   const [type] = mediaTypes.ndjson;
   if (exchange.method === "HEAD") return exchange.answer(200, type, null);
@@ -113,6 +115,7 @@ export async function openStream(
   stream = new RangeStream(context, timeouts, {
     pieces,
     request,
+    activity: exchange,
     usage: exchange.usage,
     onEnd: () => parts.dispose(),
   });
@@ -199,6 +202,7 @@ export class RangePieces implements Pieces {
 /** One stream, as the source of a `ReadableStream`. */
 class RangeStream implements TimeLimited {
   readonly kind = "stream";
+  readonly activity: Activity;
   endsAtMs: number;
   readonly #context: WorkerContext;
   readonly #timeouts: Timeouts;
@@ -214,7 +218,8 @@ class RangeStream implements TimeLimited {
   constructor(
     context: WorkerContext,
     timeouts: Timeouts,
-    { pieces, request, usage, onEnd }: {
+    { activity, pieces, request, usage, onEnd }: {
+      readonly activity: Activity;
       readonly usage: RequestUsage;
       readonly pieces: Pieces;
       readonly request: ListRequest;
@@ -222,6 +227,7 @@ class RangeStream implements TimeLimited {
       onEnd(): void;
     },
   ) {
+    this.activity = activity;
     this.#context = context;
     this.#timeouts = timeouts;
     this.#onEnd = onEnd;
@@ -237,6 +243,7 @@ class RangeStream implements TimeLimited {
 
   onTimeout(reason: TimeoutReason): void {
     if (reason === "revoked") this.#fail(problemOf(tokenEnded()).problem);
+    else if (reason === "cancelled") this.#fail(problemOf(cancelledError()).problem);
     else if (reason === "closing") this.fail("stopping", "the server is stopping");
     else {
       this.fail(

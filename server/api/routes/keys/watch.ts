@@ -112,6 +112,7 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
         oldestVersion,
         onEnd,
         state,
+        activity: exchange,
         usage: exchange.usage,
         chunks: exchange.resources.streamChunks(),
       };

@@ -11,6 +11,7 @@
  * @module
  */
 import type { Watch, WatchBatch, WatchEvent, WatchRequest } from "../../../node/mod.ts";
+import type { Activity } from "../../../requests/access/activity.ts";
 import type { WorkerContext } from "../../../requests/context/context.ts";
 import { problemOf } from "../../../formats/errors.ts";
 import { joinBytes } from "../../../requests/exchange/body.ts";
@@ -35,6 +36,7 @@ export interface WatchStreamParts {
   readonly isExact?: boolean;
   /** True if the client keeps a session. It advances that by the IDs of events, so those must be sessions too. */
   readonly hasSession?: boolean;
+  readonly activity?: Activity;
   readonly usage: RequestUsage;
   readonly chunks: StreamChunks;
   readonly pacer: StreamPacer;
@@ -108,11 +110,15 @@ export class WatchStream
     this.#state = parts.state;
   }
 
+  get activity(): Activity | undefined {
+    return this.#parts.activity;
+  }
+
   onTimeout(reason: TimeoutReason): void {
     if (reason === "revoked") return this.#finish(streamRevoked);
     if (reason === "closing") return this.#finish(streamStopping);
     this.#finish(resetText({
-      reason: "too_slow",
+      reason: reason === "cancelled" ? reason : "too_slow",
       oldestVersion: this.#parts.oldestVersion(),
       resumeVersion: this.#sentVersion,
     }));
@@ -374,16 +380,21 @@ export function progressText(version: number, tag: string | undefined): string {
   return `event: progress\nid: ${id}\ndata: {"versionstamp":"${versionstamp}"}\n\n`;
 }
 
-type Reset = Extract<WatchBatch, { kind: "reset" }>;
+type DatabaseReset = Extract<WatchBatch, { kind: "reset" }>;
+
+interface Reset extends Pick<DatabaseReset, "oldestVersion" | "resumeVersion"> {
+  readonly reason: DatabaseReset["reason"] | "cancelled";
+}
 
 const resetDetails: Readonly<Record<Reset["reason"], string>> = {
   vacuumed: "Watch reset: the next changes have been vacuumed; start again from the current state",
   too_slow: "Watch reset: the client is reading too slowly; reconnect with the last event ID",
   released: "Watch reset: an operator released its snapshot, or the replica was replaced",
+  cancelled: "Watch reset: an administrator has cancelled it",
 };
 
 /** Returns the event that ends a watch which cannot go on without a gap. */
-export function resetText({ reason, oldestVersion, resumeVersion }: Omit<Reset, "kind">): string {
+export function resetText({ reason, oldestVersion, resumeVersion }: Reset): string {
   const data = JSON.stringify({
     reason,
     oldest: versionstampText(oldestVersion),

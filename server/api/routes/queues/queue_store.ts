@@ -105,6 +105,7 @@ function unrestricted(
     response: { isCut: false },
     touched: undefined,
     header: () => null,
+    checkInterrupted() {},
     failedChecks() {},
   };
 }

@@ -197,5 +197,5 @@ async function takeInLine(
         throw failure.error;
       }
       return [];
-    }));
+    }, "job"));
 }

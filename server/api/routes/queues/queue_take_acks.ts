@@ -88,7 +88,8 @@ export async function acknowledgeAndTake(
     return { acks, items: [] };
   }
   // A refusal would claim that nothing was applied. The next take reports it.
-  const isRefused = isOutOfSpace(taken.reason) || problemOf(taken.reason).problem.retryable;
+  const { code, retryable } = problemOf(taken.reason).problem;
+  const isRefused = isOutOfSpace(taken.reason) || retryable || code === "cancelled";
   if (isRefused && acks.some(mayBeApplied)) return { acks, items: [] };
   throw taken.reason;
 }

@@ -112,6 +112,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
       "nodes",
       "hot",
       "top",
+      "running",
     ]
       .map((view) => `GET /v1/${view}`),
     ...["GET /", "GET /docs", "GET /openapi.json", "GET /metrics"],
