@@ -8,7 +8,7 @@ import { withChecks } from "../arguments/checked_calls.ts";
 import { mirrorSignatures } from "../arguments/signatures.ts";
 import { countStream } from "../runtimes/browser_streams.ts";
 import type { Connection } from "../connection/connection.ts";
-import { AnkyloError, errorOf, withExpiryAdvice } from "../core/errors.ts";
+import { AnkyloError, errorOf, isCancellation, withExpiryAdvice } from "../core/errors.ts";
 import { failureOf } from "../core/failures.ts";
 import { FaultTolerance } from "../core/fault_tolerance.ts";
 import { LineBuffer } from "../core/lines.ts";
@@ -39,11 +39,19 @@ interface News {
   readonly version: string;
 }
 
+interface WatchOptions extends Watching {
+  /** Shows the watch as a lock waiter among the running requests. */
+  readonly isLockWait?: boolean;
+}
+
+/** The statuses that the reasons of a reset stand for. After any other, the watch resumes. */
+const resetStatuses: Readonly<Record<string, number>> = { vacuumed: 410, cancelled: 499 };
+
 /** Yields the changes of a range or a key. */
 export async function* changesOf(
   connection: Connection,
   range: object,
-  options: Watching = {},
+  options: WatchOptions = {},
 ): AsyncGenerator<Change<never>> {
   if (options.initial && options.from !== undefined) {
     throw new AnkyloError("invalid", "Cannot use from with initial");
@@ -108,7 +116,7 @@ async function* followAhead(
 async function* follow(
   connection: Connection,
   range: object,
-  options: Watching,
+  options: WatchOptions,
   from: string | null | undefined,
 ): AsyncGenerator<News> {
   const tolerance = new FaultTolerance(connection.timeoutMsOf(options));
@@ -136,6 +144,7 @@ async function* follow(
             conflicts: options.conflicts,
             prev: options.prev,
           }),
+          prefer: options.isLockWait ? () => "lock-wait" : undefined,
           options: { ...options, signal, lane: "none", isBackground: true },
           read: (answer) => answer,
         });
@@ -175,7 +184,7 @@ async function* follow(
           // A mirror starts again where it cannot resume.
           const isMirror = from === null && !options.initial;
           const isPositionLost = remedy === "none" || (error as AnkyloError).code === "gone";
-          if (!isOpen || !isMirror || !isPositionLost) throw error;
+          if (!isOpen || !isMirror || !isPositionLost || isCancellation(error)) throw error;
           ignoreFailure(error);
           version = null;
         }
@@ -240,7 +249,7 @@ export async function* commitsOf(
         const [, type, id, data] = /event: (\w+)\n(?:id: (\w+)\n)?data: (.+)/s.exec(part) ?? [];
         if (type === "reset") {
           const { reason: code, ...fields } = JSON.parse(data);
-          throw errorOf({ ...fields, code, status: code === "vacuumed" ? 410 : 503 });
+          throw errorOf({ ...fields, code, status: resetStatuses[code] ?? 503 });
         }
         if (type && type !== "progress") events.push({ type, id, data });
         // Only the last event of a commit has an id: what is cut comes again whole.

@@ -23,6 +23,8 @@ export type ErrorCode =
   | "quota_exceeded"
   /** That version is not kept any more, or the lease, the lock or the delivery of a job has ended. */
   | "gone"
+  /** An administrator has cancelled the call. Nothing was applied. */
+  | "cancelled"
   /** Nothing was applied, and every try until `timeout` failed. */
   | "unavailable"
   /** The write may have been applied. */
@@ -63,7 +65,7 @@ export interface ShownProblem {
 }
 
 /** Their statuses would ask for another try, which does not help. */
-const ownCodes = ["not_unique", "not_home", "conflicts_open", "quota_exceeded"];
+const ownCodes = ["not_unique", "not_home", "conflicts_open", "quota_exceeded", "cancelled"];
 
 /** Something that the caller held has ended, so a transaction must not run again. */
 const goneCodes = ["lease_not_found", "delivery_lost", "lock_lost"];
@@ -106,6 +108,11 @@ export function errorOf(
     isInDoubt: own === "unknown",
     endpoints,
   });
+}
+
+/** Tells whether an administrator has cancelled a request. */
+export function isCancellation(error: unknown): boolean {
+  return error instanceof AnkyloError && error.code === "cancelled";
 }
 
 /** Tells an error response of a node from a proxy's. @param body Undefined if it is not JSON, or was cut off. */

@@ -27,7 +27,7 @@ interface Traits {
 
 /** Every kind of failure. */
 export const failureKinds = {
-  /** A condition failed, or something that the request names has ended. */
+  /** A condition failed, something that the request names has ended, or an administrator has cancelled it. */
   rejected: { source: "cluster", scope: "key", remedy: "none" },
   invalid: { source: "cluster", scope: "key", remedy: "none" },
   forbidden: { source: "cluster", scope: "key", remedy: "access", isAmbiguous: true },
@@ -83,6 +83,7 @@ export interface Failure extends Traits, Circumstances {
 const kindsByCode: ReadonlyMap<string | undefined, FailureKind> = new Map([
   ["quota_exceeded", "quota"],
   ["lease_not_found", "rejected"],
+  ["cancelled", "rejected"],
   ["upgrading", "upgrading"],
   ["contended", "contended"],
   ["no_leader", "noLeader"],

@@ -5,10 +5,11 @@
  * @module
  */
 import { ignoreFailure } from "../connection/session.ts";
+import { changesOf } from "../changes/watch.ts";
 import { addAbortListener, removeAbortListener } from "../core/abort_listeners.ts";
 import { batchPath } from "../keys/call_queue.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
-import { AnkyloError, errorOf, isConflict, refusal } from "../core/errors.ts";
+import { AnkyloError, errorOf, isCancellation, isConflict, refusal } from "../core/errors.ts";
 import { failureOf } from "../core/failures.ts";
 import { FaultTolerance } from "../core/fault_tolerance.ts";
 import { host, type Timer } from "../core/host.ts";
@@ -54,7 +55,7 @@ export async function holdLock<T>(
   const queue = new LockQueue(db, key, { holder, leaseMs });
   const tolerance = new FaultTolerance(connection.timeoutMsOf(options));
   const arrival = beginArrival(connection, key, signal);
-  const since = await acquire(db, { lock, queue, arrival, tolerance, options }).finally(
+  const since = await acquire(db, { connection, lock, queue, arrival, tolerance, options }).finally(
     arrival.complete,
   )
     .catch(async (error) => {
@@ -155,6 +156,7 @@ class LockKey {
 }
 
 interface Contender {
+  readonly connection: Connection;
   readonly lock: LockKey;
   readonly queue: LockQueue;
   readonly arrival: Arrival;
@@ -173,7 +175,7 @@ interface Blocker {
 /** Waits for its turn, and takes the lock. @returns When the request that took it was sent. */
 async function acquire(
   db: Client,
-  { lock, queue, arrival, tolerance, options }: Contender,
+  { connection, lock, queue, arrival, tolerance, options }: Contender,
 ): Promise<Instant> {
   const { wait, signal, timeout } = options;
   const call = { signal, timeout };
@@ -224,7 +226,7 @@ async function acquire(
       throw failure;
     }
     if (!queue.hasJoined) await queue.join(ahead, call).then(arrival.complete);
-    else await removalOf(db, blocker, { waitMs: waitsUntil - now(), signal });
+    else await removalOf(connection, blocker, { waitMs: waitsUntil - now(), signal });
   }
 }
 
@@ -270,17 +272,19 @@ function lingering(signal?: AbortSignal): { readonly signal: AbortSignal; clear(
 
 /** Waits until a key is deleted, expires or ceases to be a waiter, for at most `waitMs`. Renewals do not end the wait. */
 async function removalOf(
-  db: Client,
+  connection: Connection,
   { key, from, isQueued }: Blocker,
   { waitMs, signal }: { readonly waitMs: number; readonly signal?: AbortSignal },
 ): Promise<void> {
   const late = alarm(waitMs, signal);
   try {
     const range = { start: key, end: `${key}\0` };
-    for await (const change of db.watch(range, { from, signal: late.signal })) {
+    const options = { from, signal: late.signal, isLockWait: true };
+    for await (const change of changesOf(connection, range, options)) {
       if (change.type !== "set" || (isQueued && !isWaiter(change))) return;
     }
   } catch (error) {
+    if (isCancellation(error)) throw error;
     ignoreFailure(error);
     // Without a watch, the waiter polls.
     if (!late.signal.aborted) await pauseBefore(9);

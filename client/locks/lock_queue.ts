@@ -7,6 +7,7 @@
  * @module
  */
 import { ignoreFailure } from "../connection/session.ts";
+import { isCancellation } from "../core/errors.ts";
 import { failureOf, isFinal } from "../core/failures.ts";
 import { host, type Timer } from "../core/host.ts";
 import type { Call, Client, Duration, Entry } from "../types.ts";
@@ -108,9 +109,8 @@ export class LockQueue {
   }
 
   #refuse(error: unknown): undefined {
-    if (!isFinal(error) || failureOf(error).source !== "cluster" || isAccessLost(error)) {
-      throw error;
-    }
+    const isRefusal = isFinal(error) && failureOf(error).source === "cluster";
+    if (!isRefusal || isAccessLost(error) || isCancellation(error)) throw error;
     this.#isRefused = true;
   }
 }

@@ -58,7 +58,9 @@ export class Nodes {
     };
     const disk = new FillableDisk();
     const config = readConfig({ flags });
-    const server = createServer({ config, parts: { disk, logger: this.#logger } });
+    // A server with parts of its own starts no HTTP workers.
+    const parts = given.httpWorkersAlways === "true" ? undefined : { disk, logger: this.#logger };
+    const server = createServer({ config, parts });
     this.#servers.add(server);
     await server.start();
     const root = new Caller(server.url);

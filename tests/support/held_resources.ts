@@ -65,6 +65,7 @@ export function heldByPipeline(pipeline: Pipeline): string[] {
   const kinds = Object.keys(timedWork) as TimeLimited["kind"][];
   return describe([
     ["requests in flight", pipeline.inWorkCount],
+    ["entries in the list of running requests", pipeline.running.inFlightCount],
     ["requests in admission queues", pipeline.admission.queued().queuedCount],
     ["request slots", pipeline.places.used],
     ["stream slots", pipeline.streams.used],

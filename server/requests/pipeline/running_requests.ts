@@ -65,6 +65,7 @@ export interface RunningHost {
   nextRequestId(): string;
 }
 
+const cancelledCursorCountMax = 16_384;
 /** The routes that list and cancel. A cancellation by address would otherwise hit itself. */
 const ownOperations: readonly (string | undefined)[] = ["listRunning", "cancelRunning"];
 
@@ -78,6 +79,10 @@ export class RunningRequests {
 
   constructor(host: RunningHost) {
     this.#host = host;
+  }
+
+  get inFlightCount(): number {
+    return this.#inFlight.length;
   }
 
   /** Lists a request until `remove`. A hot path. */
@@ -162,8 +167,6 @@ export class RunningRequests {
     return [...all.values()];
   }
 }
-
-const cancelledCursorCountMax = 16_384;
 
 function matches(
   running: Running,

@@ -20,6 +20,7 @@
  */
 import { type DescriptorReserve, type Logger, mayConnect } from "../../../storage/env/mod.ts";
 import { tracing } from "../../telemetry/tracing.ts";
+import { RequestError } from "../../formats/errors.ts";
 import { setNoDelay } from "./no_delay.ts";
 import { ResponseBatcher } from "./response_batcher.ts";
 
@@ -148,7 +149,9 @@ export class ApiListener {
       // The command line prints the one line on stdout.
       onListen: () => {},
       onError: (error) => {
-        logger()?.log("error", "handler_failed", { error: String(error) });
+        // The body of a cancelled response fails on purpose.
+        const isCancelled = error instanceof RequestError && error.code === "cancelled";
+        if (!isCancelled) logger()?.log("error", "handler_failed", { error: String(error) });
         return new Response(null, { status: 500 });
       },
     }, (request, info) => this.#responses.add(handle(request, info)));

@@ -54,6 +54,10 @@ class GoneError(AnkyloError, code="gone"):
     """A version is no longer retained, or a lease, a lock or the delivery of a job has ended."""
 
 
+class RequestCancelledError(AnkyloError, code="cancelled"):
+    """An administrator has cancelled the call. Nothing was applied."""
+
+
 class UnavailableError(AnkyloError, code="unavailable"):
     """Nothing was applied, and every attempt until the timeout failed."""
 

@@ -47,6 +47,7 @@ KINDS = {
 _KIND_BY_CODE = {
     "quota_exceeded": "quota",
     "lease_not_found": "rejected",
+    "cancelled": "rejected",
     "upgrading": "upgrading",
     "contended": "contended",
     "no_leader": "noLeader",
@@ -69,6 +70,7 @@ _ERROR_BY_CODE: dict[str, type[AnkyloError]] = {
     "not_home": errors.NotHomeError,
     "conflicts_open": errors.ConflictsOpenError,
     "quota_exceeded": errors.QuotaExceededError,
+    "cancelled": errors.RequestCancelledError,
     "key_not_found": errors.ConflictError,
     "lease_not_found": errors.GoneError,
     "delivery_lost": errors.GoneError,

@@ -14,6 +14,7 @@ from .errors import (
     ConflictError,
     GoneError,
     InvalidError,
+    RequestCancelledError,
     ignore_failure,
     ignoring_failure,
 )
@@ -31,6 +32,12 @@ _CLEANUP_SECONDS = 5
 # The time for which a crashed waiter keeps its place.
 _PLACE_TTL = 5
 _SCAN_MAX = 1000
+
+
+class _LockWatch(Watch):
+    """The server lists it as a lock waiter among the running requests."""
+
+    _preference = "lock-wait"
 
 
 class _Waiters:
@@ -90,12 +97,14 @@ class _Waiters:
 
     async def wait_for_removal(self, key: str, version: str, deadline: float) -> None:
         """Wait until a key is deleted or expires. It may return early, so look again afterwards."""
-        watch = Watch(self._connection, key=key, after=version, codec=Codec())
+        watch = _LockWatch(self._connection, key=key, after=version, codec=Codec())
         deadline = min(deadline, now() + _PLACE_TTL)
         try:
             while changes := await watch.get(max(0, deadline - now())):
                 if changes[0].type != "set":
                     return
+        except RequestCancelledError:
+            raise
         except AnkyloError as error:
             ignore_failure(error)
             await self._connection.runtime.wait(backoff())

@@ -29,6 +29,8 @@ from .wire import Json, filled, flag, name_of, path_of, text
 # The server reports progress every 5 seconds.
 _SILENCE_SECONDS_MAX = 12
 _BUFFER_BYTES_MAX = 16 * 2**20
+# After any other reset, the watch resumes.
+_STATUS_BY_RESET = {"vacuumed": 410, "cancelled": 499}
 _EVENT = re.compile(rb"event: (\w+)\n(?:id: (\w+)\n)?data: (.+)", re.DOTALL)
 
 
@@ -42,7 +44,7 @@ class Change(NamedTuple):
 
 
 class _Reader:
-    def __init__(self, connection: Connection, query: Json) -> None:
+    def __init__(self, connection: Connection, query: Json, preference: str) -> None:
         # A commit's changes (None for progress), its version, and the bytes received by then.
         self.buffer: deque[tuple[list[Change] | None, str, int]] = deque()
         self.consumed_offset = 0
@@ -53,6 +55,7 @@ class _Reader:
         self.pid = os.getpid()
         self._connection = connection
         self._query = query
+        self._prefer = (lambda: preference) if preference else None
         self._offset = 0
         self._response: Response | None = None
         self.task = connection.runtime.spawn(self._run())
@@ -89,7 +92,7 @@ class _Reader:
 
     async def _follow(self, tolerance: FaultTolerance) -> None:
         """Read one stream to its end."""
-        request = Request("GET", path_of("watch", **self._query), None)
+        request = Request("GET", path_of("watch", **self._query), None, prefer=self._prefer)
         deadline = self._connection.deadline()
         limits = Limits(deadline, lane="none", gives_up=lambda _: self.closed.is_set)
         url, response = await send(self._connection, request, limits)
@@ -120,7 +123,7 @@ class _Reader:
             for match in filter(None, map(_EVENT.search, blocks)):
                 event = {**json.loads(match[3]), "type": match[1].decode()}
                 if event["type"] == "reset":
-                    status = 410 if event["reason"] == "vacuumed" else 503
+                    status = _STATUS_BY_RESET.get(event["reason"], 503)
                     raise error_of({**event, "code": event["reason"], "status": status})
                 if event["type"] in ("set", "delete", "expire", "drop"):
                     key = name_of(event, "prefix" if event["type"] == "drop" else "key")
@@ -156,6 +159,8 @@ class Watch:
     It begins now, `after` a cursor or a version, or with a list of the `initial` keys.
     """
 
+    _preference = ""
+
     def __init__(
         self,
         connection: Connection,
@@ -173,7 +178,8 @@ class Watch:
         self._connection = connection
         self._codec = codec or connection.codec
         keys: Json = {"prefix": text(prefix)} if key is ... else {"key": filled(key, "key")}
-        self._reader = _Reader(connection, {**keys, "initial": initial, "from": self.cursor})
+        query = {**keys, "initial": initial, "from": self.cursor}
+        self._reader = _Reader(connection, query, self._preference)
         weakref.finalize(self, self._reader._begin_close)
 
     def __await__(self) -> Generator[Any, None, "Watch"]:
