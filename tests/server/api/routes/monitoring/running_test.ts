@@ -31,7 +31,10 @@ class Scene {
   /** @param operator May use another node than the application. */
   static async open(node: TestNode, operator = node.root, name = "app"): Promise<Scene> {
     const body = { name, rights: ["app/", "db/app/"].map((prefix) => ({ prefix, can: "write" })) };
-    const made = await operator.http("POST /v1/admin/tokens", { body });
+    let made: Json;
+    const make = async () => made = await operator.http("POST /v1/admin/tokens", { body });
+    // It is refused until a new member has connected.
+    await until(async () => await errorOf(make()) === undefined);
     const scene = new Scene(node, operator, made);
     await until(async () => await errorOf(scene.app.http("GET /v1/token")) === undefined);
     return scene;
@@ -282,7 +285,8 @@ Deno.test(
     await scene.only({ kind: "poll", node: "data" });
     equal((await router.root.http("GET /v1/running?node=router")).count, 0);
     const body = { address: "::ffff:127.0.0.1" };
-    equal((await router.root.http("POST /v1/admin/running/cancel", { body })).count, 1);
+    const answer = await router.root.http("POST /v1/admin/running/cancel", { body });
+    equal(answer.count, 1, JSON.stringify(answer));
     equal(await waiting, "cancelled");
 
     await router.stop();
