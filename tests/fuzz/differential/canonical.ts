@@ -23,8 +23,12 @@ const masks: readonly (readonly [RegExp, string])[] = [
 const opaque =
   /\.(cursor|oldestAgeMs|remainingMs|x-request-id|location|ankylo-retry-scope)$|^(start\w+|createIndex)\.body\.id$/;
 
-/** Returns a response as it is compared, without the parts that some patterns hide. */
-export function canonical({ step, reply }: Exchange, hidden: readonly RegExp[]): unknown {
+/** Returns a response as it is compared, without the parts that some patterns hide and the text that others erase. */
+export function canonical(
+  { step, reply }: Exchange,
+  hidden: readonly RegExp[],
+  erased: readonly RegExp[] = [],
+): unknown {
   const { operation } = step;
   const masked = (value: unknown, path: string): unknown => {
     if (value !== null && opaque.test(path)) return "OPAQUE";
@@ -34,7 +38,8 @@ export function canonical({ step, reply }: Exchange, hidden: readonly RegExp[]):
         /(?<=\bbase64:)[A-Za-z\d+/]+=*/g,
         (key) => Buffer.from(key, "base64").toString("latin1"),
       );
-      return masks.reduce((text, [pattern, mask]) => text.replace(pattern, mask), plain);
+      const kept = erased.reduce((text, pattern) => text.replace(pattern, ""), plain);
+      return masks.reduce((text, [pattern, mask]) => text.replace(pattern, mask), kept);
     }
     if (Array.isArray(value)) return value.map((item, at) => masked(item, `${path}.${at}`));
     if (!isComposite(value)) return value;

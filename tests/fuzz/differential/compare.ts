@@ -84,9 +84,10 @@ async function replay(
     run(setup, () => steps),
   ]);
   for (const [at, { step, reply }] of actual.entries()) {
-    const hidden = intendedFor(setup).filter(({ when }) => when?.(step) ?? true)
-      .flatMap(({ hides }) => hides ?? []);
-    const [left, right] = [expected[at], actual[at]].map((one) => canonical(one, hidden));
+    const intended = intendedFor(setup).filter(({ when }) => when?.(step) ?? true);
+    const hidden = intended.flatMap(({ hides }) => hides ?? []);
+    const erased = intended.flatMap(({ erases }) => erases ?? []);
+    const [left, right] = [expected[at], actual[at]].map((one) => canonical(one, hidden, erased));
     const lines = [...differingParts(left, right, step.operation).take(6)];
     const isInternalError = reply.status === 500;
     if (isInternalError) lines.push(`An internal error:\n${setup.log}`);

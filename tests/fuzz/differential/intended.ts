@@ -13,7 +13,9 @@ export interface Intended {
   readonly setups?: RegExp;
   /** Parts of responses that are not compared, as in `getLease.body.token`, or `putKey.body.CODE.key` in an error. */
   readonly hides?: RegExp;
-  /** Limits `hides` to some requests. */
+  /** Text that is removed from every string in a response. */
+  readonly erases?: RegExp;
+  /** Limits `hides` and `erases` to some requests. */
   readonly when?: (step: Step) => boolean;
   /** Selects requests that are removed from the sequence, because their effects differ. */
   readonly omits?: (step: Step, expected: Reply) => boolean;
@@ -157,6 +159,11 @@ export const intendedDifferences: readonly Intended[] = [
       "0.7.0 reports the attempts of dead jobs, further pages of jobs, and why a redrive skips",
     setups: /previous/,
     hides: /^getQueue(dJob)?\.body\..*tries$|^getQueue\.body\.cursor$|^redriveItems\.body\.reason$/,
+  },
+  {
+    reason: "0.7.0 stores the attempts of a dead job in its record",
+    setups: /previous/,
+    erases: /,"finalTryCount":\d+/g,
   },
   {
     reason: "Messages may be reworded; programs rely on codes and fields",
