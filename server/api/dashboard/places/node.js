@@ -121,10 +121,13 @@ function Contention({ locks }) {
   <//>`;
 }
 
-function Figures({ load, space }) {
+function Figures({ load, space, windowMs }) {
   const { cpu, memory, disk, reads, locks, version } = load;
+  const scope = memory
+    ? `Rates and latencies cover the last ${duration(windowMs)}.`
+    : `Release ${version} reports only its CPU usage and its requests.`;
   return htm`
-    ${!memory && remark(`Release ${version} reports only its CPU usage and its requests.`)}
+    ${remark(scope)}
     <div class="node-figures">
       ${cpu && htm`<${Cpu} cpu=${cpu} />`}
       ${reads && htm`<${Requests} load=${load} />`}
@@ -142,7 +145,8 @@ function describe(node, { load, isCurrent }) {
     `${kind}${version ? `, release ${version}` : ""}.`,
     !alive && `It is down${seenAt ? `, and was last seen ${ago(seenAt)}` : ""}.`,
     alive && load?.uptimeMs && `Up for ${duration(load.uptimeMs)}.`,
-    alive && shardCount > 0 && `It leads ${count(leadsCount)} of its ${many(shardCount, "shard")}.`,
+    alive && shardCount > 0 &&
+    `It stores ${many(shardCount, "shard")}, and leads ${count(leadsCount)}.`,
     draining && "It is draining.",
   ].filter(Boolean).join(" ");
 }
@@ -167,9 +171,8 @@ export function NodePage({ node, overview, isAdmin }) {
     ${problem && !isOutdated && htm`<p class="notice">${problem.message}</p>`}
     ${load && isCurrent && htm`<${Findings} nodes=${[load]} />`}
     ${
-      load?.state === "up" && htm`
-      ${remark(`Rates and latencies cover the last ${duration(value.windowMs)}.`)}
-      <${Figures} load=${load} space=${node.disk} />`
+      load?.state === "up" &&
+      htm`<${Figures} load=${load} space=${node.disk} windowMs=${value.windowMs} />`
     }
     <${ShardTable} answer=${shards} node=${name} isOutdated=${isOutdated} />`;
 }

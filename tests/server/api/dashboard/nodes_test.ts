@@ -45,7 +45,11 @@ Deno.test({
       stack.defer(() => cluster.remove());
       const [n1, , n3] = cluster.nodes;
       await untilPasses(async () => ok(await n1.takesWrite()));
-      await untilPasses(() => call(n1, "admin/cluster/transfer", { to: "n1" }, [409]));
+      // A transfer skips the shards that have no leader yet.
+      await untilPasses(async () => {
+        await call(n1, "admin/cluster/transfer", { to: "n1" }, [409]);
+        equal((await call(n1, "nodes?name=n1")).nodes[0].leadsCount, shardCount);
+      });
       const rights = [{ prefix: "app/", can: "read" }];
       const limited = (await call(n1, "admin/tokens", { name: "app", rights })).token;
       const browser = stack.use(await launchChromium());
