@@ -77,6 +77,26 @@ Deno.test({
         const rows = page.locator("section:has(h2:text-is('Shards')) tbody tr");
         await rows.nth(shardCount - 1).waitFor();
       });
+      await test.step("fifty nodes are folded, and a hundred shards fill the ring", async () => {
+        await using many = await logIn(n3, token);
+        await many.route(/\/v1\/(overview|nodes)$/, async (route) => {
+          const body = await (await route.fetch()).json();
+          const count = await many.evaluate("window.nodeCount ?? 50") as number;
+          const nodes = Array.from({ length: count }, (_, at) => (
+            { ...body.nodes[0], name: `n${at + 1}`, draining: at === 7 }
+          ));
+          await route.fulfill({ json: { ...body, nodes, shards: { ...body.shards, count: 100 } } });
+        });
+        await many.getByRole("button", { name: "Show all 50 nodes" }).waitFor();
+        await sees(many, ".fleet button", /n8\s*draining/);
+        await inspect(many, "nodes_many");
+        await many.getByRole("button", { name: "Show all 50 nodes" }).click();
+        await sees(many, ".comparison tr", "n50");
+        await many.evaluate("window.nodeCount = 3");
+        await many.locator(".fleet").waitFor({ state: "detached" });
+        await many.waitForRequest("**/v1/shards?bins=120");
+        await many.unrouteAll({ behavior: "wait" });
+      });
       await test.step("a slow disk is found by the page and the CLI", async () => {
         disk.slow();
         await page.evaluate("scrollTo(0, 0)");
