@@ -36,6 +36,7 @@ export const keyExamples: Examples = {
       }],
       oldest: "00000000000000000000",
       oldestTime: "1970-01-01T00:00:00.000000Z",
+      retentionMs: 600_000,
       cursor: null,
       versionstamp: "0006639c0fb042660000",
     },

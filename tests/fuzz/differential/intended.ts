@@ -150,6 +150,11 @@ export const intendedDifferences: readonly Intended[] = [
     hides: /\.warnings\.(mistyped_queue|sql_condition)$|^list(Partitions|Policies)\..*\.keep$/,
   },
   {
+    reason: "0.7.0 reports the retention of a key in its history",
+    setups: /previous/,
+    hides: /^getHistory\.body\.retentionMs$/,
+  },
+  {
     reason: "0.7.0 warns of an operand whose type fits no value",
     setups: /previous/,
     hides: /\.warnings\.mistyped_operand$/,

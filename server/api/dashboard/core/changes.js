@@ -4,8 +4,10 @@
  * @module
  */
 import { toArray } from "../../../formats/tuples.js";
+import { compareLines } from "./diff.js";
 import { decodeUtf8 } from "./key_names.js";
 import { isRawNumber } from "./ask.js";
+import { duration } from "./words.js";
 
 const hexRowCountMax = 256;
 const decoded = new WeakMap();
@@ -36,11 +38,12 @@ function decodedText(version) {
 export const isBinary = (version) =>
   version.valueBase64 !== undefined && decodedText(version) === undefined;
 
+const isPlainText = (version) => typeof version.value === "string" && !isJson(version);
+
 /** Returns a value that is not binary as text. */
 function textOf(version, indent) {
   if (version.valueBase64 !== undefined) return decodedText(version);
-  const isText = typeof version.value === "string" && !isJson(version);
-  return isText ? version.value : JSON.stringify(version.value, null, indent);
+  return isPlainText(version) ? version.value : JSON.stringify(version.value, null, indent);
 }
 
 /** Returns the lines of a text, without its BOM and line endings. */
@@ -83,41 +86,14 @@ export const isJson = ({ contentType }) =>
 export const isEditable = (version) =>
   !isBinary(version) && !/^application\/x-(deno|ankylo)-/.test(version.contentType);
 
-/**
- * Compares two lists of lines. Returns `[{ text, change }]` with a `change` of `same`, `added` or
- * `removed`; the longest common run of lines stays.
- *
- * Above a million pairs of lines all counts as changed, so that a huge value costs nothing.
- */
-export function compareLines(before, after) {
-  const mark = (lines, change) => lines.map((text) => ({ text, change }));
-  if (before.length * after.length > 1e6) {
-    return [...mark(before, "removed"), ...mark(after, "added")];
-  }
-  // The last field of an object has no comma, and is the same with one.
-  const bare = (line) => line?.replace(/,$/, "");
-  const lengths = Array.from(
-    { length: before.length + 1 },
-    () => new Uint32Array(after.length + 1),
-  );
-  for (let i = before.length - 1; i >= 0; i--) {
-    for (let j = after.length - 1; j >= 0; j--) {
-      lengths[i][j] = bare(before[i]) === bare(after[j])
-        ? lengths[i + 1][j + 1] + 1
-        : Math.max(lengths[i + 1][j], lengths[i][j + 1]);
-    }
-  }
-  const result = [];
-  let i = 0, j = 0;
-  while (i < before.length || j < after.length) {
-    if (i < before.length && j < after.length && bare(before[i]) === bare(after[j])) {
-      result.push({ text: after[j++], change: "same" });
-      i++;
-    } else if (j >= after.length || (i < before.length && lengths[i + 1][j] >= lengths[i][j + 1])) {
-      result.push({ text: before[i++], change: "removed" });
-    } else result.push({ text: after[j++], change: "added" });
-  }
-  return result;
+/** Compares the lines of two values, as `compareLines` does. */
+export function compareValues(before, version) {
+  // In indented JSON, a field gains a comma when another one is added after it.
+  const isIndented = (one) => one.valueBase64 === undefined && !isPlainText(one);
+  const keyOf = isIndented(before) && isIndented(version)
+    ? (line) => line.replace(/,$/, "")
+    : undefined;
+  return compareLines(toLines(before), toLines(version), keyOf);
 }
 
 const isRecord = (value) =>
@@ -131,16 +107,30 @@ function short(value) {
   return text.length > 26 ? `${text.slice(0, 25)}…` : text;
 }
 
-/** The changes of a version in a few words: `freeShippingFrom 50 → 5`, `+ banner`, `deleted`. */
-export function summarise(before, version) {
+/**
+ * The changes of a version in a few words: `freeShippingFrom 50 → 5`, `+ banner`, `TTL removed`, `deleted`.
+ * `hasOlder` tells that `before` is missing only because it has not been read.
+ */
+export function summarise(before, version, { hasOlder = false } = {}) {
   if (version.op === "drop") return "partition dropped";
   if (version.op !== "set") return version.op === "expire" ? "expired" : "deleted";
-  if (before?.op !== "set") return before ? "recreated" : "oldest retained version";
+  if (before === undefined) return hasOlder ? preview(version, 25) : "oldest retained version";
+  if (before.op !== "set") return "recreated";
+  const ofValue = valueChanges(before, version);
+  const changes = [...ofValue, ...metadataChanges(before, version, ofValue.length > 0)];
+  if (changes.length === 0) return "unchanged";
+  return changes.slice(0, 2).join(", ") +
+    (changes.length > 2 ? `, ${changes.length - 2} more` : "");
+}
+
+function valueChanges(before, version) {
+  const isSame = version.valueBase64 === before.valueBase64 &&
+    JSON.stringify(version.value) === JSON.stringify(before.value);
+  if (isSame) return [];
   if (version.valueBase64 !== undefined) {
-    if (version.valueBase64 === before.valueBase64) return "unchanged";
-    return isBinary(version) ? "binary value changed" : preview(version, 25);
+    return [isBinary(version) ? "binary value changed" : preview(version, 25)];
   }
-  if (!isRecord(version.value) || !isRecord(before.value)) return short(version.value);
+  if (!isRecord(version.value) || !isRecord(before.value)) return [short(version.value)];
   const changes = [];
   for (const name of new Set([...Object.keys(before.value), ...Object.keys(version.value)])) {
     const old = fieldOf(before.value, name), fresh = fieldOf(version.value, name);
@@ -152,7 +142,20 @@ export function summarise(before, version) {
       changes.push(isLong ? `${name} changed` : `${name} ${short(old)} → ${short(fresh)}`);
     }
   }
-  if (changes.length === 0) return "unchanged";
-  return changes.slice(0, 2).join(", ") +
-    (changes.length > 2 ? `, ${changes.length - 2} more` : "");
+  return changes.length > 0 ? changes : ["fields reordered"];
+}
+
+function metadataChanges(before, version, hasNewValue) {
+  const changes = [];
+  if (version.contentType !== before.contentType) changes.push(`now ${version.contentType}`);
+  const ttlOf = ({ expiresAt, time }) => duration(Date.parse(expiresAt) - Date.parse(time));
+  if (!version.expiresAt) {
+    if (before.expiresAt) changes.push("TTL removed");
+  } else if (version.expiresAt !== before.expiresAt) {
+    // Many programs give every new value the same TTL, which is then no news.
+    const isRoutine = hasNewValue && before.expiresAt && ttlOf(before) === ttlOf(version);
+    if (!isRoutine) changes.push(`TTL set to ${ttlOf(version)}`);
+  }
+  if (version.lease !== before.lease) changes.push(version.lease ? "new lease" : "lease removed");
+  return changes;
 }

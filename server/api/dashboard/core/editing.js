@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { compareLines, isJson, splitLines } from "./changes.js";
+import { isJson, splitLines } from "./changes.js";
+import { compareLines } from "./diff.js";
 
 export const toEditor = (stored) => splitLines(stored).join("\n");
 

@@ -20,7 +20,8 @@ export const stampAt = (ms) =>
  */
 export function lookAt(answer, at, { chosen = "", now = Date.now() } = {}) {
   const versions = answer.versions.map((one) => ({ ...one, at: momentOf(one.time) }));
-  const from = Math.min(Date.parse(answer.oldestTime), now - 1_000);
+  // A rule by count keeps versions that were replaced before `oldestTime`.
+  const from = Math.min(Date.parse(answer.oldestTime), versions.at(-2)?.at ?? now, now - 1_000);
   const isSeen = (one) => one.at <= at && !(chosen && one.versionstamp > chosen);
   const index = at === null ? 0 : versions.findIndex(isSeen);
   return {
@@ -29,11 +30,19 @@ export function lookAt(answer, at, { chosen = "", now = Date.now() } = {}) {
     from,
     to: now,
     version: versions[index],
-    /** The newest value at that time, if the key had none then. */
-    lastValue: versions.slice(Math.max(index, 0)).find((one) => one.op === "set"),
+    /** The value at that time or, if the key had been deleted, its last one before. */
+    lastValue: index < 0 ? undefined : versions.slice(index).find((one) => one.op === "set"),
     marks: versions.filter((one) => one.at >= from)
       .map((one) => ({ time: one.at, kind: one.op === "set" ? "" : "gone" })),
   };
+}
+
+/** Continues the newest page of a history with the versions that were read earlier, unless that would leave a gap. */
+export function joinPages(page, earlier) {
+  const last = earlier?.versions.findIndex((one) => one.versionstamp === page.cursor) ?? -1;
+  if (last < 0) return page;
+  const versions = [...page.versions, ...earlier.versions.slice(last + 1)];
+  return { ...page, versions, cursor: earlier.cursor };
 }
 
 /** Returns the times with a value, for the line of time. */

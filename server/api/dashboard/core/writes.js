@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { keyPath, post, readJson, serverNow } from "./ask.js";
+import { readJson, serverNow } from "./ask.js";
 import { bytesOf } from "./key_names.js";
 
 export const denoType = "application/x-deno-v8";
@@ -23,12 +23,21 @@ export function restoredTtlMs(version, current, now = serverNow()) {
   return current?.op === "set" ? undefined : remainingMs(version, Date.parse(version.time));
 }
 
+/** Returns the fields of a revert for `restoredTtlMs`. Where possible they are the same in a repeated request. */
+export function restoredLifetime(version, current, now = serverNow()) {
+  const keepsExpiry = Date.parse(version.expiresAt) > now &&
+    (!current?.expiresAt || current.expiresAt === version.expiresAt);
+  if (keepsExpiry) return { keepTtl: true };
+  return { ttl: ttlText(restoredTtlMs(version, current, now)), keepTtl: false };
+}
+
 export function ttlText(ms) {
   return ms === undefined ? undefined : `${ms}ms`;
 }
 
 /** Stores text. Unlike `PUT`, a transaction accepts every key and never changes the content type. */
 export function writeText(
+  send,
   name,
   { text, contentType, ttl = undefined, keepTtl = undefined, onlyIf },
 ) {
@@ -37,20 +46,11 @@ export function writeText(
   const content = contentType === denoType
     ? { value: readJson(text) }
     : { valueBase64: btoa(bytesOf(text.toWellFormed())) };
-  return post("/v1/txn", {
+  const json = {
     checks: [{ keyBase64, versionstamp: onlyIf }],
     mutations: [{ op: "set", keyBase64, ...content, contentType, ttl, keepTtl }],
-  });
-}
-
-export function revertKey(
-  name,
-  { version, ttlMs = undefined, ttl = ttlText(ttlMs), onlyIf },
-  keepLease,
-) {
-  // The caller has chosen the TTL, even if it is none.
-  const body = { revertTo: version.versionstamp, ttl, keepTtl: false, keepLease };
-  return post(`/v1/history/${keyPath(name)}`, body, { onlyIf });
+  };
+  return send("/v1/txn", { json });
 }
 
 export const isConcurrent = ({ code }) => code === "precondition_failed" || code === "check_failed";
@@ -59,4 +59,6 @@ export const isConcurrent = ({ code }) => code === "precondition_failed" || code
 export const failureText = (problem) =>
   isConcurrent(problem)
     ? "The key was modified concurrently; review its new value"
+    : problem.code === "version_vacuumed"
+    ? "That version is no longer retained; only a backup can restore it"
     : problem.message;

@@ -4,14 +4,15 @@
  * @module
  */
 import { findMismatch } from "../core/editing.js";
-import { readTuple, showKey } from "../core/key_names.js";
+import { keyActions } from "../core/key_actions.js";
+import { readTuple } from "../core/key_names.js";
 import { go } from "../core/place.js";
 import { may, rightsInWords } from "../core/rights.js";
 import { htm, useState } from "../core/view.js";
-import { denoType, isConcurrent, writeText } from "../core/writes.js";
+import { denoType, isConcurrent } from "../core/writes.js";
+import { ActionForm } from "./action.js";
 import { Dialog } from "./dialog.js";
 import { Field } from "./field.js";
-import { submitting } from "../core/actions.js";
 
 /** Text that starts like an object counts as JSON, so that a typo is reported instead of stored. */
 const detectType = (text) =>
@@ -20,11 +21,10 @@ const detectType = (text) =>
     : "text/plain";
 
 /** `edit` is the result of `useDraft`. */
-export function NewKey({ who, edit, say }) {
+export function NewKey({ who, edit }) {
   const { key = "", text = "", type = "", ttl = "", wantsTuple = true } = edit.draft;
   const setter = (name) => (value) => edit.change({ [name]: value });
   const [error, setError] = useState("");
-  const [isBusy, setBusy] = useState(false);
   const looksLikeTuple = /^(db\/[^/]+\/)?\s*\[/.test(key), isTuple = looksLikeTuple && wantsTuple;
   const name = isTuple ? readTuple(key) : key;
   const detected = detectType(text);
@@ -39,35 +39,31 @@ export function NewKey({ who, edit, say }) {
     }
     return findMismatch(text, isDeno ? detected : contentType) ?? "";
   };
-  const submit = submitting(async () => {
+  // The dialog covers the toast, so it shows a failure itself.
+  const create = async (send) => {
     const invalid = validate();
     setError(invalid);
     if (invalid) return;
-    setBusy(true);
     try {
       const source = isDeno && detected === "text/plain" ? JSON.stringify(text) : text;
-      await writeText(name, {
-        text: source,
-        contentType,
-        ttl: ttl.trim() || undefined,
-        onlyIf: null,
-      });
-      say({ text: `${showKey(name)} was created` });
+      const content = { text: source, contentType, ttl: ttl.trim() || undefined };
+      const { save } = keyActions({ name, current: { op: "delete" } });
+      const result = await save(content, "created")(send);
       edit.finish();
       go("keys", name);
+      return result;
     } catch (problem) {
       setError(
         isConcurrent(problem)
           ? "This key already exists."
           : problem.message.replace("mutations[0].", ""),
       );
-      setBusy(false);
     }
-  });
+  };
   // A click on the backdrop must not discard the input.
   return htm`<${Dialog} close=${(event) => edit.cancel() || event.target.showModal()}
     label="New key" onClick=${null}>
-    <form class="form" onSubmit=${submit}>
+    <${ActionForm} class="form" run=${create}>
       <h2>New key</h2>
       <${Field} label="Key" required value=${key} change=${setter("key")}
         placeholder=${'user/1 or ["user", 1]'} />
@@ -91,9 +87,9 @@ export function NewKey({ who, edit, say }) {
       </div>
       ${error && htm`<p class="critical" role="alert">${error}</p>`}
       <div class="fields">
-        <button class="main" disabled=${isBusy}>Create</button>
+        <button class="main">Create</button>
         <button type="button" onClick=${edit.cancel}>Cancel</button>
       </div>
-    </form>
+    <//>
   <//>`;
 }

@@ -3,15 +3,19 @@
  *
  * @module
  */
-import { compareLines, isBinary, sizeOfBase64, toLines } from "../core/changes.js";
+import { compareValues, isBinary, sizeOfBase64, toLines } from "../core/changes.js";
+import { foldUnchanged } from "../core/diff.js";
 import { download } from "../core/download.js";
 import { toArray } from "../../../formats/tuples.js";
-import { htm, useState } from "../core/view.js";
-import { bytes, clock, visible } from "../core/words.js";
+import { htm, useMemo, useState } from "../core/view.js";
+import { bytes, clock, many, visible } from "../core/words.js";
 
 /** More lines take a browser long to draw. */
 const lineCountMax = 1_000;
 const lineLengthMax = 2_000;
+/** In a longer value, only the lines around its changes are shown at first. */
+const unfoldedLineCountMax = 100;
+const contextLineCount = 3;
 
 /** The name of a field apart from its value, so that the eye finds it. */
 function colourLine(text) {
@@ -19,7 +23,12 @@ function colourLine(text) {
   return name ? htm`${indent}<span class="name">${name}</span>${rest}` : text;
 }
 
-function Line({ text, change, isWhole }) {
+function Line({ text, change, count, isWhole }) {
+  if (change === "folded") {
+    return htm`<span class="folded"><i aria-hidden="true">…</i>${
+      many(count, "unchanged line")
+    }${"\n"}</span>`;
+  }
   const sign = { added: "+", removed: "−" }[change] ?? " ";
   const shown = !isWhole && text.length > lineLengthMax ? `${text.slice(0, lineLengthMax)}…` : text;
   return htm`<span class=${change}><i
@@ -43,16 +52,21 @@ export function ValueView({ version, before, lastValue, hidesRemoved, label = "V
   const [isWhole, showWhole] = useState(false);
   const isGone = version?.op !== "set";
   const shown = isGone ? lastValue : version;
-  if (!shown) return htm`<p class="nothing">The key had no value at that time.</p>`;
-  const lines = toLines(shown);
-  const marked = before?.op === "set" && !isGone
-    ? compareLines(toLines(before), lines).filter(({ change }) =>
-      !hidesRemoved || change !== "removed"
-    )
-    : lines.map((text) => ({ text, change: "same" }));
-  const some = isWhole ? marked : marked.slice(0, lineCountMax);
-  const isCut = !isWhole &&
-    (some.length < marked.length || some.some(({ text }) => text.length > lineLengthMax));
+  const base = before?.op === "set" && !isGone ? before : undefined;
+  // The page is drawn again at every poll, but keeps the objects of its values.
+  const lines = useMemo(
+    () =>
+      base ? compareValues(base, shown) : toLines(shown).map((text) => ({ text, change: "same" })),
+    [base, shown].flatMap((one) => [one?.value, one?.valueBase64, one?.contentType]),
+  );
+  if (!shown) return htm`<p class="nothing">No value from that time is retained.</p>`;
+  const marked = hidesRemoved ? lines.filter(({ change }) => change !== "removed") : lines;
+  const isFoldable = marked.length > unfoldedLineCountMax &&
+    marked.some(({ change }) => change !== "same");
+  const folded = isFoldable && !isWhole ? foldUnchanged(marked, contextLineCount) : marked;
+  const some = isWhole ? marked : folded.slice(0, lineCountMax);
+  const isCut = !isWhole && (some.length < folded.length ||
+    some.some(({ text, change }) => change === "folded" || text.length > lineLengthMax));
   return htm`<div>
     ${isGone && htm`<${Absence} version=${version} />`}
     ${

@@ -9,21 +9,17 @@ import { isEditable } from "../core/changes.js";
 import { useDraft } from "../core/draft.js";
 import { toEditor } from "../core/editing.js";
 import { tupleOf } from "../../../formats/tuples.js";
+import { deletionQuestion, keyActions, lockOf } from "../core/key_actions.js";
+import { useHistory, useListableTime } from "../core/key_history.js";
 import { bytesOf, showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
-import { findSpans, lookAt, nextMark, stampAt } from "../core/past.js";
+import { findSpans, lookAt, stampAt } from "../core/past.js";
 import { go } from "../core/place.js";
 import { may, maySome, rightsInWords } from "../core/rights.js";
 import { htm, useEffect, useState } from "../core/view.js";
 import { ago, clock, duration } from "../core/words.js";
-import {
-  failureText,
-  remainingMs,
-  restoredTtlMs,
-  revertKey,
-  ttlText,
-  writeText,
-} from "../core/writes.js";
+import { failureText, isConcurrent, restoredTtlMs, ttlText } from "../core/writes.js";
+import { Action } from "../parts/action.js";
 import { Command } from "../parts/command.js";
 import { ConflictNotice } from "../parts/conflicts.js";
 import { TtlForm, ValueForm } from "../parts/key_forms.js";
@@ -34,87 +30,11 @@ import { TimeSlider } from "../parts/time_slider.js";
 import { ValueView } from "../parts/value_view.js";
 import { VersionList } from "../parts/version_list.js";
 
-const versionCountMax = 50;
-
-/**
- * Writes, deletes and brings back, each with a way to undo it, so nothing asks "are you sure?". None of
- * them happens if somebody else has changed the key meanwhile.
- */
-function makeDeeds({ name, current, refresh, say }) {
-  const hadValue = current?.op === "set", known = hadValue ? current.versionstamp : null;
-  const path = keyPath(name), shown = showKey(name);
-  const attempt = async (deed, text, undo) => {
-    try {
-      const { versionstamp, isDetached } = await deed();
-      if (isDetached) text += ", without its lease";
-      say({ text, undo: undo && (() => undo(versionstamp)) });
-      return true;
-    } catch (problem) {
-      say({ text: failureText(problem) });
-      return false;
-    } finally {
-      refresh();
-    }
-  };
-  const remove = (onlyIf) => ask(`/v1/kv/${path}`, { method: "DELETE", onlyIf });
-  const revert = async (write, keepLease = write.version.lease && true) => {
-    try {
-      const done = await revertKey(name, write, keepLease);
-      return { ...done, isDetached: !keepLease && (write.version.lease || current?.lease) };
-    } catch (problem) {
-      const isLost = keepLease && problem.code === "lease_not_found";
-      if (isLost && confirm("Its lease has ended. Write it anyway?")) return revert(write, false);
-      const isAttached = problem.details?.reason === "detaches_lease";
-      if (isAttached && confirm("Detach the key from its lease?")) return revert(write, false);
-      throw problem;
-    }
-  };
-  const restored = (ttlMs, detail = "") =>
-    `${shown} was restored${detail}${ttlMs ? ` and expires in ${duration(ttlMs)}` : ""}`;
-  const undo = (onlyIf) => {
-    const ttlMs = restoredTtlMs(current);
-    return attempt(() => revert({ version: current, ttlMs, onlyIf }), restored(ttlMs));
-  };
-  const undoWrite = (written) =>
-    hadValue ? undo(written) : attempt(() => remove(written), `${shown} was deleted again`);
-  return {
-    bringBack(version) {
-      const ttlMs = restoredTtlMs(version, current);
-      const text = restored(ttlMs, ` to its value at ${clock(version.time)}`);
-      return attempt(() => revert({ version, ttlMs, onlyIf: known }), text, undoWrite);
-    },
-    remove: () => attempt(() => remove(known), `${shown} was deleted`, () => undo(null)),
-    save(text) {
-      const write = {
-        text,
-        contentType: current.contentType,
-        ...current.lease ? { keepTtl: true } : { ttl: ttlText(remainingMs(current)) },
-        onlyIf: known,
-      };
-      return attempt(() => writeText(name, write), `${shown} was saved`, undoWrite);
-    },
-    setTtl(ttl) {
-      const text = `${shown} ${ttl === undefined ? "no longer expires" : `expires in ${ttl}`}`;
-      return attempt(() => revert({ version: current, ttl, onlyIf: known }), text, undoWrite);
-    },
-    /** Returns the current version with its stored text, which history has only in parsed form, or null. */
-    async readStored() {
-      try {
-        const { text, etag } = await ask(`/v1/kv/${path}`, { isRaw: true });
-        if (etag?.includes(known) ?? true) return { ...current, text };
-        say({ text: failureText({ code: "precondition_failed" }) });
-      } catch (problem) {
-        say({ text: problem.message });
-      }
-      refresh();
-      return null;
-    },
-  };
-}
+const endings = { delete: "deleted", expire: "expired", drop: "dropped with its partition" };
 
 function describe(version, at) {
-  if (!version) return "not created yet";
-  const deed = version.op === "set" ? `${version.contentType}, written` : "deleted";
+  if (!version) return "no version";
+  const deed = endings[version.op] ?? `${version.contentType}, written`;
   const time = version.originTime ?? version.time;
   const when = at === null ? ago(time) : `at ${clock(time)}`;
   const rest = version.expiresAt ? Date.parse(version.expiresAt) - serverNow() : 0;
@@ -126,12 +46,11 @@ function describe(version, at) {
   }`;
 }
 
-/** A lock is an expiring key with the value `held by NAME`. For plain `held`, the writer's token identifies the holder. */
+/** For a lock that names no holder, the writer's token identifies it. */
 function LockHolder({ name, version }) {
-  const found = version?.expiresAt && typeof version.value === "string" &&
-    /^held(?: by (.+))?$/s.exec(version.value);
-  if (!found || (!found[1] && !name.startsWith("lock/"))) return null;
-  const holder = found[1] ??
+  const lock = lockOf(name, version);
+  if (!lock) return null;
+  const holder = lock.holder ??
     (version.token ? `token ${version.token}` : `a client of ${version.node}`);
   return htm`<p class="notice plain"><span>Lock held by <b>${holder}</b></span></p>`;
 }
@@ -158,85 +77,103 @@ function Title({ name, at, version }) {
   return htm`<${KeyHeading} name=${name}>${describe(version, at)}${where}<//>`;
 }
 
-/** The way through the past; `move` takes a time or null for now. */
-const Steps = ({ at, marks, from, to, move }) => htm`
-    <button class="bare" data-key="[" onClick=${() => move(nextMark(marks, at ?? to, -1) ?? from)}>
+/** Steps through the versions. `choose` takes the index of one, and `move` a time or null for now. */
+function Steps({ at, view: { versions, index }, choose, move }) {
+  const isOldest = index < 0 || index === versions.length - 1;
+  return htm`
+    <button class="bare" data-key="[" disabled=${isOldest} onClick=${() => choose(index + 1)}>
       ← Older
     </button>
     <button class="bare" data-key="]" disabled=${at === null}
-      onClick=${() => move(nextMark(marks, at ?? to, 1) ?? null)}>Newer →</button>
+      onClick=${() =>
+        choose(index < 0 ? versions.length - 1 : Math.max(0, index - 1))}>Newer →</button>
     ${
       at !== null && htm`
       <b class="then">As of ${ago(at)}</b>
       <button data-key="n" onClick=${() => move(null)}>Back to now <kbd>N</kbd></button>`
     }
     <span class="space" />`;
+}
 
-/** The buttons above a value: the way through its past, and the changes to it. */
-function Deeds(
-  { view, at, move, deeds, isReadOnly, editValue, editTtl, showsChanges, showChanges },
-) {
+/** The buttons that change the key, as far as they apply to the version that is shown. */
+function Changes({ view, at, move, actions, question, isReadOnly, editValue, editTtl }) {
   const { versions, index, version, lastValue } = view;
-  const hasValue = version?.op === "set", isNow = at === null;
-  const bringBack = () => {
-    deeds.bringBack(lastValue);
+  const hasValue = version?.op === "set";
+  const restore = async (send) => {
+    const result = await actions.restore(lastValue)(send);
     move(null);
+    return result;
   };
-  return htm`<div class="deeds">
-    <${Steps} at=${at} move=${move} ...${view} />
-    ${
-      hasValue && htm`
-      <button class="bare wide" data-key="d" onClick=${() => showChanges(!showsChanges)}>
-        ${showsChanges ? "Hide" : "Show"} changes
-      </button>`
-    }
+  return htm`
     ${
       lastValue && (index > 0 || !hasValue) && htm`
-      <button class="main" data-key="r" disabled=${isReadOnly} onClick=${bringBack}>
+      <${Action} class="main" data-key="r" disabled=${isReadOnly} run=${restore}>
         ${versions[0].op === "set" ? "Restore this version" : "Undelete"} <kbd>R</kbd>
-      </button>`
+      <//>`
     }
     ${
-      isNow && hasValue && htm`
+      at === null && hasValue && htm`
       ${
         isEditable(version) && htm`
         <button disabled=${isReadOnly} onClick=${editValue}>Edit</button>`
       }
       <button disabled=${isReadOnly} onClick=${editTtl}>Set TTL</button>
-      <button data-key="x" disabled=${isReadOnly} onClick=${deeds.remove}>Delete</button>`
-    }
-  </div>`;
+      <${Action} data-key="x" disabled=${isReadOnly} question=${question}
+        run=${actions.remove}>Delete<//>`
+    }`;
 }
 
-/** The history of a key with its values. They are read again only when there is a new version. */
-function useHistory(name, isAlone) {
-  const path = `/v1/history/${keyPath(name)}?${isAlone ? "consistency=eventual&" : ""}`;
-  const { value: newest, problem, refresh } = useAnswer(`${path}limit=1&values=false`, 2000);
-  const { value: history, refresh: read } = useAnswer(`${path}limit=${versionCountMax}`);
-  const version = newest?.versions[0]?.versionstamp;
-  useEffect(() => {
-    if (version && version !== history?.versions[0]?.versionstamp) read();
-  }, [version]);
-  return { history, problem, refresh };
+/** Returns a version with its stored text, which the history has only in parsed form. */
+async function withStoredText(name, version) {
+  const { text, etag } = await ask(`/v1/kv/${keyPath(name)}`, { isRaw: true });
+  if (etag?.includes(version.versionstamp) ?? true) return { ...version, text };
+  throw new Error(failureText({ code: "precondition_failed" }));
 }
 
-/** The draft holds the version with which the edit began, so that a newer one is never overwritten. */
-function EditForm({ name, edit, refresh, say }) {
-  const { kind, version } = edit.draft;
+async function readNewest(name) {
+  try {
+    return (await ask(`/v1/history/${keyPath(name)}?limit=1`)).versions[0];
+  } catch (problem) {
+    if (problem.code !== "key_not_found") throw problem;
+    return { op: "delete" };
+  }
+}
+
+/** A save replaces only a version that the form shows: the one with which the edit began, or the `other` one. */
+function EditForm({ name, edit, retentionMs, refresh }) {
+  const { kind, version, other } = edit.draft;
   if (!version) return htm`<p class="nothing">Loading …</p>`;
-  const deeds = makeDeeds({ name, current: version, refresh, say });
-  const saveWith = (write) => async (input) => void (await write(input) && edit.finish());
+  const actions = keyActions({ name, current: other ?? version, retentionMs, refresh });
+  const saveWith = (workOf) => (input) => async (send) => {
+    try {
+      const result = await workOf(input)(send);
+      edit.finish();
+      return result;
+    } catch (problem) {
+      if (isConcurrent(problem)) edit.change({ other: await readNewest(name) });
+      throw problem;
+    }
+  };
+  const saveText = (text) =>
+    actions.save({ text, contentType: version.contentType, ttl: ttlText(restoredTtlMs(version)) });
   return kind === "ttl"
-    ? htm`<${TtlForm} edit=${edit} save=${saveWith(deeds.setTtl)} />`
-    : htm`<${ValueForm} edit=${edit} save=${saveWith(deeds.save)} />`;
+    ? htm`<${TtlForm} edit=${edit} save=${saveWith(actions.setTtl)} />`
+    : htm`<${ValueForm} edit=${edit} save=${saveWith(saveText)} />`;
 }
 
 function OneKey({ name, at, chosen, isAlone, isReadOnly, say }) {
-  const { history, problem, refresh } = useHistory(name, isAlone);
+  const { history, problem, retentionMs, refresh, readOlder, olderProblem } = useHistory(
+    name,
+    isAlone,
+  );
   const edit = useDraft(`key ${name}`);
   const [showsChanges, showChanges] = useState(true);
-  const form = edit.draft && htm`<${EditForm} name=${name} edit=${edit} refresh=${refresh}
-    say=${say} />`;
+  const view = history && lookAt(history, at, { chosen });
+  // The last version that was read needs the one before it, for its changes and for Older.
+  const needsOlder = history?.cursor && view.index === view.versions.length - 1;
+  useEffect(() => void (needsOlder && readOlder()), [needsOlder]);
+  const form = edit.draft && htm`<${EditForm} name=${name} edit=${edit} retentionMs=${retentionMs}
+    refresh=${refresh} />`;
   if (form && (!history || problem?.code === "key_not_found")) {
     return htm`<article><${Title} name=${name} at=${null}
       version=${edit.draft.version} />${form}</article>`;
@@ -247,9 +184,8 @@ function OneKey({ name, at, chosen, isAlone, isReadOnly, say }) {
     }</code>, and no old version of it is retained.<//>`;
   }
   if (!history) return htm`<${Message} name=${name}>${problem?.message}<//>`;
-  const view = lookAt(history, at, { chosen });
   const { versions, index, version, from, to } = view;
-  const deeds = makeDeeds({ name, current: versions[0], refresh, say });
+  const state = { current: versions[0], retentionMs };
   const move = (time, version) =>
     go("keys", name, { at: time && new Date(time).toISOString(), version }, { isSame: true });
   const choose = (place) =>
@@ -257,9 +193,14 @@ function OneKey({ name, at, chosen, isAlone, isReadOnly, say }) {
   const editValue = async () => {
     // The draft begins before the response arrives, so that early keystrokes trigger no shortcut.
     if (!edit.begin({ kind: "value" })) return;
-    const stored = await deeds.readStored();
-    if (stored) edit.update({ version: stored, text: toEditor(stored.text) });
-    else edit.finish();
+    try {
+      const stored = await withStoredText(name, versions[0]);
+      edit.update({ version: stored, text: toEditor(stored.text) });
+    } catch ({ message }) {
+      say({ text: message });
+      edit.finish();
+      refresh();
+    }
   };
   const editTtl = () => edit.begin({ kind: "ttl", version: versions[0], ttl: "" });
   const before = showsChanges ? versions[index + 1] : undefined;
@@ -271,16 +212,27 @@ function OneKey({ name, at, chosen, isAlone, isReadOnly, say }) {
       !form && htm`
       <${TimeSlider} from=${from} to=${to} time=${at} change=${move} marks=${view.marks}
         spans=${findSpans(view)} label="Point in time to show" />
-      <${Deeds} view=${view} at=${at} move=${move} deeds=${deeds} isReadOnly=${isReadOnly}
-        editValue=${editValue} editTtl=${editTtl} showsChanges=${showsChanges}
-        showChanges=${showChanges} />`
+      <div class="deeds">
+        <${Steps} at=${at} view=${view} choose=${choose} move=${move} />
+        ${
+          version?.op === "set" && htm`
+          <button class="bare" data-key="d" onClick=${() => showChanges(!showsChanges)}>
+            ${showsChanges ? "Hide" : "Show"} changes
+          </button>`
+        }
+        <${Changes} view=${view} at=${at} move=${move} isReadOnly=${isReadOnly}
+          actions=${keyActions({ name, ...state, refresh })} editValue=${editValue}
+          editTtl=${editTtl} question=${deletionQuestion(name, state)} />
+      </div>`
     }
     <div class="key-body">
       ${
-        form || htm`<${ValueView} version=${version} before=${before}
-        lastValue=${view.lastValue} />`
+        form || (index < 0 && history.cursor
+          ? htm`<p class="nothing">That time precedes the versions in the list. Show older versions to reach it.</p>`
+          : htm`<${ValueView} version=${version} before=${before} lastValue=${view.lastValue} />`)
       }
-      <${VersionList} versions=${versions} index=${index} choose=${choose} />
+      <${VersionList} versions=${versions} index=${index} choose=${choose}
+        readOlder=${history.cursor ? readOlder : undefined} problem=${olderProblem} />
     </div>
   </article>`;
 }
@@ -332,12 +284,25 @@ function Hint({ at, say }) {
   </div>`;
 }
 
-export function Keys({ place, who, overview, say }) {
+/** Says that the keys are listed at a later time than the one that was asked for. */
+const TooOld = ({ at, shown, isAdmin }) => htm`<p class="notice" role="status">
+    <span><b>Keys from ${ago(at)} are no longer retained.</b>${" "}
+      ${
+        shown === null ? "The current keys are shown." : "The oldest retained state is shown."
+      }${" "}
+      Older data needs a ${
+        isAdmin ? htm`<a class="link" href="#/backups">backup</a>` : "backup"
+      }.</span>
+  </p>`;
+
+export function Keys({ place, who, isAdmin, overview, say }) {
   const isAlone = !overview.canWrite;
   const creation = useDraft("new key");
   // A key may end with a slash too.
   const name = place.query.folder ? "" : place.rest;
   const at = Date.parse(place.query.at) || null;
+  const listable = useListableTime(at);
+  const listedAt = listable.time && new Date(listable.time).toISOString() || undefined;
   return htm`<div class=${`keys ${name ? "has-key" : ""}`}>
     ${!name && htm`<h1 class="hidden">Keys</h1>`}
     ${
@@ -345,14 +310,23 @@ export function Keys({ place, who, overview, say }) {
       There is no leader, so this data is read locally from ${overview.node} and may be stale.
     </p>`
     }
-    <${KeyTree} chosen=${place.rest} at=${at} isAlone=${isAlone}>
+    ${
+      listable.isTooOld && !name &&
+      htm`<${TooOld} at=${at} shown=${listable.time} isAdmin=${isAdmin} />`
+    }
+    <${KeyTree} chosen=${place.rest} at=${listable.time ?? null} isAlone=${isAlone}>
       ${
         !overview.standby && maySome(who, "write") && htm`<button
         onClick=${() => creation.begin({})}>New key</button>`
       }
       <${SearchBox} search=${place.query.search} at=${place.query.at} />
+      ${
+        listable.isTooOld && name && htm`<p class="soft small">
+        This list is as of ${ago(listable.time ?? Date.now())}; older lists are not retained.
+      </p>`
+      }
     <//>
-    ${creation.draft && htm`<${NewKey} who=${who} say=${say} edit=${creation} />`}
+    ${creation.draft && htm`<${NewKey} who=${who} edit=${creation} />`}
     ${
       name && !may(who, "read", name)
         ? htm`<${Message} name=${name}>The token may not read <code>${
@@ -364,9 +338,9 @@ export function Keys({ place, who, overview, say }) {
         isAlone=${isAlone} isReadOnly=${Boolean(overview.standby) || !may(who, "write", name)}
         say=${say} />`
         : place.query.search
-        ? htm`<${SearchResults} key=${`${at} ${place.query.search}`} search=${place.query.search}
-        at=${place.query.at} isAlone=${isAlone} who=${who} />`
-        : htm`<${Hint} at=${at} say=${say} />`
+        ? htm`<${SearchResults} key=${`${listedAt} ${place.query.search}`} search=${place.query.search}
+        at=${listedAt} isAlone=${isAlone} who=${who} />`
+        : htm`<${Hint} at=${listable.time ?? null} say=${say} />`
     }
   </div>`;
 }

@@ -9,6 +9,7 @@ import {
   type KeyHistory,
   type KeyVersion,
   originTimeOf,
+  type RetentionView,
   ShardError,
   type StoredValue,
 } from "../../../node/mod.ts";
@@ -110,6 +111,10 @@ export const historySchema = objectSchema("History", {
   })),
   oldest: described(versionstamp, "Older versions may have been vacuumed"),
   oldestTime: time,
+  retentionMs: described(
+    nullable({ type: "number" }),
+    "How long a replaced or deleted value stays listed; null if a rule keeps several versions",
+  ),
   cursor: described(nullable(versionstamp), "Cursor of the next page; null on the last page"),
   versionstamp,
 });
@@ -288,6 +293,13 @@ async function valueAt(
   }
 }
 
+function retentionMsOf(key: string, { retentionMicros, rules }: RetentionView): number | null {
+  // Rules are sorted, so the longest prefix comes last.
+  const term = rules.findLast(({ prefix }) => key.startsWith(prefix))?.term;
+  if (term?.kind === "versions") return term.versionCount > 1 ? null : 0;
+  return (term?.retentionMicros ?? retentionMicros) / 1_000;
+}
+
 function sizeOf({ value }: KeyVersion): number {
   return value?.bytes.length ?? 0;
 }
@@ -305,6 +317,7 @@ function* answerHistory(
   const last = versions.at(-1);
   const rest = {
     ...oldestDetails(oldestVersion),
+    retentionMs: retentionMsOf(key, exchange.context.database.retention()),
     cursor: hasMore && last !== undefined ? versionstampText(last.version) : null,
     versionstamp: versionstampText(version),
   };

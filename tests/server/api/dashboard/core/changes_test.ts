@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import {
-  compareLines,
+  compareValues,
   isEditable,
   sizeOfBase64,
   summarise,
@@ -31,16 +31,47 @@ Deno.test("toLines() shows JSON in lines, text as it is, and bytes as digits", (
   equal(lines[4], "0040  40 41 42 43 44 45 46 47 48 49 4a 4b 4c 4d 4e 4f  @ABCDEFGHIJKLMNO");
 });
 
-Deno.test("compareLines() keeps the longest common run, and does not tire of huge values", () => {
-  const lines = compareLines(toLines(json({ a: 1, b: 2 })), toLines(json({ a: 1, b: 3, c: 4 })));
-  deepEqual(
-    lines.map(({ text, change }: { text: string; change: string }) =>
+Deno.test("compareValues() ignores the comma after a JSON field, but not one in text", () => {
+  const compared = (before: object, after: object) =>
+    compareValues(before, after).map(({ text, change }: { text: string; change: string }) =>
       `${change[0]} ${text.trim()}`
-    ),
-    ["s {", 's "a": 1,', 'r "b": 2', 'a "b": 3,', 'a "c": 4', "s }"],
+    );
+  deepEqual(
+    compared(json({ a: 1, b: 2 }), json({ a: 2, b: 2, c: 4 })),
+    ["s {", 'r "a": 1,', 'a "a": 2,', 's "b": 2,', 'a "c": 4', "s }"],
   );
-  const long = Array.from({ length: 2_000 }, (_, index) => String(index));
-  equal(compareLines(long, long).length, 4_000);
+  deepEqual(compared(text("1,2"), text("1,2,")), ["r 1,2", "a 1,2,"]);
+  const csv = (line: string) => ({ op: "set", contentType: "a/b", valueBase64: btoa(line) });
+  deepEqual(compared(csv("1,2"), csv("1,2,")), ["r 1,2", "a 1,2,"]);
+});
+
+Deno.test("summarise() names a change of the TTL, the lease, the type or the order of fields", () => {
+  const at = (second: number) => new Date(second * 1_000).toISOString();
+  const living = (value: unknown, second: number) => ({
+    ...json(value),
+    time: at(second),
+    expiresAt: at(second + 60),
+  });
+  const said = [
+    summarise(json({ a: 1 }), living({ a: 1 }, 0)),
+    summarise(living(1, 0), living(1, 5)),
+    summarise(living(1, 0), living(2, 5)),
+    summarise(living(1, 0), json(2)),
+    summarise(text("a"), { ...text("a"), lease: "7" }),
+    summarise(text("a"), json("a")),
+    summarise(json({ a: 1, b: 2 }), json({ b: 2, a: 1 })),
+    summarise(undefined, text("a"), { hasOlder: true }),
+  ];
+  deepEqual(said.map((one) => one.replaceAll(/\s/g, " ")), [
+    "TTL set to 60 s",
+    "TTL set to 60 s",
+    "2",
+    "2, TTL removed",
+    "new lease",
+    "now application/json",
+    "fields reordered",
+    "a",
+  ]);
 });
 
 Deno.test("summarise() says in a few words what a version changed", () => {

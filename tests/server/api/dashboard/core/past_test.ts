@@ -1,6 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import {
   findSpans,
+  joinPages,
   lookAt,
   nextMark,
   stampAt,
@@ -28,7 +29,7 @@ Deno.test("lookAt() finds the version of a moment, and the last value of a delet
     [1, "b"],
     [1, "b"],
     [2, "a"],
-    [-1, "b"],
+    [-1, undefined],
   ]);
 });
 
@@ -60,4 +61,15 @@ Deno.test("nextMark() goes from mark to mark, and ends at the last one", () => {
 Deno.test("stampAt() names a commit time as a versionstamp, which no clock step moves", () => {
   equal(stampAt(startMs + 7), versionstampText((startMs + 7) * 1_000));
   deepEqual([stampAt(null), stampAt(NaN)], [undefined, undefined]);
+});
+
+Deno.test("joinPages() keeps older pages when new versions arrive, but leaves no gap", () => {
+  const page = (stamps: string, cursor: string | null) => ({
+    versions: [...stamps].map((versionstamp) => ({ versionstamp })),
+    cursor,
+  });
+  const earlier = page("6543", "3");
+  deepEqual(joinPages(page("76", "6"), earlier), page("76543", "3"));
+  deepEqual(joinPages(page("98", "8"), earlier), page("98", "8"));
+  deepEqual(joinPages(page("76", null), earlier), page("76", null));
 });

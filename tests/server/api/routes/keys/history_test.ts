@@ -39,6 +39,7 @@ Deno.test("a history has sets, deletes and expiries, newest first, with their wr
     "versions",
     "oldest",
     "oldestTime",
+    "retentionMs",
     "cursor",
     "versionstamp",
   ]);
