@@ -1,5 +1,5 @@
 /**
- * Finds the unit of the block counts that `statfs` returns.
+ * Interprets the block counts that `statfs` returns.
  *
  * @module
  */
@@ -21,4 +21,11 @@ export function countedBlockBytes({ type, bsize, blocks, frsize }: {
 }): number {
   return frsize ||
     (type === fuseType && bsize === 2 ** 20 && blocks >= suspectBlockCount ? 4_096 : bsize);
+}
+
+/** Returns the blocks that are used or available, which leaves out those that the file system reserves. */
+export function usableBlockCount(
+  { blocks, bfree, bavail }: Readonly<Record<"blocks" | "bfree" | "bavail", number>>,
+): number {
+  return blocks - bfree + bavail;
 }
