@@ -271,7 +271,7 @@ function remedyFor(name: string): string {
     return `run \`ankylo restore-point delete ${name.split("/").at(-1)}\``;
   }
   return name.includes("/config/")
-    ? "run `ankylo backup full`, and give up the earlier times with `ankylo backup expire --keep`"
+    ? "run `ankylo backup full`, and give up the earlier times with `ankylo backup expire --keep DURATION`"
     : "delete it and its copy";
 }
 

@@ -30,6 +30,7 @@ import * as modules from "./sources.ts";
 import dataStyle from "./style/data.css" with { type: "text" };
 import frameStyle from "./style/frame.css" with { type: "text" };
 import keysStyle from "./style/keys.css" with { type: "text" };
+import maintenanceStyle from "./style/maintenance.css" with { type: "text" };
 import nodesStyle from "./style/nodes.css" with { type: "text" };
 import placesStyle from "./style/places.css" with { type: "text" };
 import tokensStyle from "./style/tokens.css" with { type: "text" };
@@ -59,6 +60,7 @@ const texts: Readonly<Record<string, string>> = {
       frameStyle,
       placesStyle,
       nodesStyle,
+      maintenanceStyle,
       keysStyle,
       dataStyle,
       workersStyle,

@@ -3,9 +3,6 @@
  *
  * @module
  */
-export { default as "formats/column_cells.js" } from "../../formats/column_cells.js" with { type: "text" };
-export { default as "formats/key_folders.js" } from "../../formats/key_folders.js" with { type: "text" };
-export { default as "formats/tuples.js" } from "../../formats/tuples.js" with { type: "text" };
 export { default as "app.js" } from "./app.js" with { type: "text" };
 export { default as "core/actions.js" } from "./core/actions.js" with { type: "text" };
 export { default as "core/ask.js" } from "./core/ask.js" with { type: "text" };
@@ -23,7 +20,9 @@ export { default as "core/key_names.js" } from "./core/key_names.js" with { type
 export { default as "core/key_patterns.js" } from "./core/key_patterns.js" with { type: "text" };
 export { default as "core/live.js" } from "./core/live.js" with { type: "text" };
 export { default as "core/past.js" } from "./core/past.js" with { type: "text" };
+export { default as "core/pins.js" } from "./core/pins.js" with { type: "text" };
 export { default as "core/place.js" } from "./core/place.js" with { type: "text" };
+export { default as "core/recovery.js" } from "./core/recovery.js" with { type: "text" };
 export { default as "core/result_columns.js" } from "./core/result_columns.js" with { type: "text" };
 export { default as "core/rights.js" } from "./core/rights.js" with { type: "text" };
 export { default as "core/send.js" } from "./core/send.js" with { type: "text" };
@@ -32,6 +31,9 @@ export { default as "core/verdict.js" } from "./core/verdict.js" with { type: "t
 export { default as "core/warnings.js" } from "./core/warnings.js" with { type: "text" };
 export { default as "core/words.js" } from "./core/words.js" with { type: "text" };
 export { default as "core/writes.js" } from "./core/writes.js" with { type: "text" };
+export { default as "formats/column_cells.js" } from "../../formats/column_cells.js" with { type: "text" };
+export { default as "formats/key_folders.js" } from "../../formats/key_folders.js" with { type: "text" };
+export { default as "formats/tuples.js" } from "../../formats/tuples.js" with { type: "text" };
 export { default as "parts/action.js" } from "./parts/action.js" with { type: "text" };
 export { default as "parts/boundary.js" } from "./parts/boundary.js" with { type: "text" };
 export { default as "parts/chart.js" } from "./parts/chart.js" with { type: "text" };
@@ -40,9 +42,11 @@ export { default as "parts/conflicts.js" } from "./parts/conflicts.js" with { ty
 export { default as "parts/dialog.js" } from "./parts/dialog.js" with { type: "text" };
 export { default as "parts/events.js" } from "./parts/events.js" with { type: "text" };
 export { default as "parts/field.js" } from "./parts/field.js" with { type: "text" };
+export { default as "parts/followed_job.js" } from "./parts/followed_job.js" with { type: "text" };
 export { default as "parts/group_results.js" } from "./parts/group_results.js" with { type: "text" };
 export { default as "parts/heading.js" } from "./parts/heading.js" with { type: "text" };
 export { default as "parts/help.js" } from "./parts/help.js" with { type: "text" };
+export { default as "parts/holders.js" } from "./parts/holders.js" with { type: "text" };
 export { default as "parts/icons.js" } from "./parts/icons.js" with { type: "text" };
 export { default as "parts/jobs.js" } from "./parts/jobs.js" with { type: "text" };
 export { default as "parts/key_forms.js" } from "./parts/key_forms.js" with { type: "text" };

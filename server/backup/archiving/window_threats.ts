@@ -78,7 +78,7 @@ function lostLogThreat(facts: WindowFacts): string | undefined {
   const gap = facts.lostLog?.findLast(({ to }) => to > windowStart(facts));
   return gap && `the times from ${timeOf(gap.from)} to ${timeOf(gap.to)} cannot be restored, ` +
       "because backups or log segments are missing from the archive, or corrupt: put them back, " +
-      "or give up those times with `ankylo backup expire --keep`";
+      "or give up those times with `ankylo backup expire --keep DURATION`";
 }
 
 function damageThreat({ damaged = [] }: WindowFacts): string | undefined {

@@ -18,12 +18,12 @@ const retryMs = 500;
 const mayPass = ({ status }) => status === 0 || status === 429 || status >= 500;
 
 /**
- * The newest answer to `path`, asked again every `everyMs`; 0 for one answer. Null asks nothing.
+ * The newest answer to `path`, asked again every `everyMs`; 0 for one answer. Null asks nothing. `options` go to `ask`.
  *
  * Returns `{ value, problem, time, refresh }`; `time` is when `value` came. If no component reads `problem`, the
  * frame shows a failure of the node.
  */
-export function useAnswer(path, everyMs = 0) {
+export function useAnswer(path, everyMs = 0, options = {}) {
   const [state, setState] = useState({ path: null });
   const refresh = useRef(() => {});
   useEffect(() => {
@@ -41,7 +41,7 @@ export function useAnswer(path, everyMs = 0) {
       isOutdated = isAsking;
       if (isAsking || document.hidden) return;
       isAsking = true;
-      ask(path).then(async (value) => {
+      ask(path, options).then(async (value) => {
         failures = 0;
         // A page that has just been opened has no rows that could move.
         if (hasValue) await whenRowsMayMove();

@@ -22,6 +22,20 @@ export const outdatedVerdict = ({ node }) => ({
 /** Returns `good`, `warning` or `critical`. */
 export const toneOf = ({ state }) => ({ healthy: "good", unknown: "warning" })[state] ?? state;
 
+/** Returns a verdict's detail without the problem with which it begins, for a page that lists the problems too. */
+export function withoutProblems(detail, problems) {
+  const told = problems.find((one) => `${detail}. `.startsWith(`${one.detail}. `));
+  return told === undefined ? detail : detail.slice(told.detail.length + 2);
+}
+
+/** Groups the problems of each archive, because a store that fails makes all of its jobs fail. */
+export function groupProblems(problems, archives) {
+  const targets = archives.map(({ target }) => target)
+    .sort((left, right) => right.length - left.length);
+  const archiveOf = (problem) => targets.find((target) => problem.detail.includes(target));
+  return [...Map.groupBy(problems, (problem) => archiveOf(problem) ?? problem).values()];
+}
+
 /** Returns the severity of the worst problem with one of the codes, or `plain`. */
 const severityOf = (problems, ...codes) =>
   problems.find(({ code }) => codes.includes(code))?.severity ?? "plain";
@@ -102,7 +116,7 @@ function diskFill({ nodes, problems }) {
   };
 }
 
-function isBackupGood({ backupVerdict: verdict = missingVerdict }) {
+function isBackupGood({ backupVerdict: verdict = missingVerdict, problems }) {
   const say = (answer, tone, detail) => ({
     question: "Backup",
     place: "backups",
@@ -112,7 +126,11 @@ function isBackupGood({ backupVerdict: verdict = missingVerdict }) {
   });
   if (verdict === null) return say("Not configured", "warning", "start with --archive URL");
   const tone = verdict.state === "healthy" ? "plain" : toneOf(verdict);
-  return say(verdict.headline, tone, verdict.detail);
+  return say(
+    verdict.headline,
+    tone,
+    withoutProblems(verdict.detail, problems) || "see the problem above",
+  );
 }
 
 /**

@@ -111,6 +111,10 @@ const jobTitles = {
   analyze: "Statistics sampling",
 };
 const backupTitles = {
+  full: "Full backup",
+  incremental: "Incremental backup",
+  differential: "Differential backup",
+  gather: "Log consolidation",
   drill: "Test restore",
   verify: "Archive verification",
   check: "Archive connectivity check",

@@ -19,3 +19,7 @@ export function Command({ text, say }) {
     <code>${text}</code>${say && htm`<button onClick=${copy}>Copy</button>`}
   </div>`;
 }
+
+/** Shows the backquoted parts of a server's message as code. */
+export const withCode = (text) =>
+  text.split(/`([^`]+)`/).map((part, index) => index % 2 ? htm`<code>${part}</code>` : part);

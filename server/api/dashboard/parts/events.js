@@ -6,7 +6,13 @@
 import { htm } from "../core/view.js";
 import { ago, date, gather, sentence, tone } from "../core/words.js";
 
-/** The `most` newest ones; `isLong` gives the day and the minute in place of the age. */
+/** Their reasons are errors of the archive's store, which the overview lists among its problems. */
+const archiveFailures = ["archive_late", "backup_failed", "drill_failed"];
+
+const summaryOf = (event) =>
+  archiveFailures.includes(event.kind) ? sentence(event).split(": ")[0] : sentence(event);
+
+/** The `most` newest ones; `isLong` gives the day and the minute in place of the age, and every reason. */
 export const Events = (
   { events, most = Infinity, isLong = false },
 ) => htm`<ol class=${`events ${isLong ? "long" : ""}`}>
@@ -16,7 +22,7 @@ export const Events = (
           ${isLong ? date(event.time) : ago(event.time)}
         </time>
         <i class=${`dot ${tone(event)}`} />
-        <span>${sentence(event)}</span>
+        <span>${isLong ? sentence(event) : summaryOf(event)}</span>
       </li>`)
     }
   </ol>`;

@@ -5,13 +5,21 @@
  * @module
  */
 import { htm } from "../core/view.js";
+import { queryOf } from "../core/ask.js";
 import { useAnswer } from "../core/live.js";
 import { placeNames } from "../core/place.js";
 import { maySome } from "../core/rights.js";
-import { answerQuestions, missingVerdict, outdatedVerdict, toneOf } from "../core/verdict.js";
-import { count, duration, tick } from "../core/words.js";
+import {
+  answerQuestions,
+  groupProblems,
+  missingVerdict,
+  outdatedVerdict,
+  toneOf,
+  withoutProblems,
+} from "../core/verdict.js";
+import { count, duration, many, tick } from "../core/words.js";
 import { Chart } from "../parts/chart.js";
-import { Command } from "../parts/command.js";
+import { Command, withCode } from "../parts/command.js";
 import { ConflictNotice } from "../parts/conflicts.js";
 import { Events } from "../parts/events.js";
 import { Section } from "../parts/heading.js";
@@ -23,26 +31,35 @@ function Verdict({ overview }) {
   const verdict = overview.isOutdated
     ? outdatedVerdict(overview)
     : overview.verdict ?? missingVerdict;
+  const detail = withoutProblems(verdict.detail, overview.problems);
   return htm`<div class="headline" role="status">
     <h1><i class=${`dot ${toneOf(verdict)}`} />${verdict.headline}</h1>
-    <p>${verdict.detail}.</p>
+    ${detail && htm`<p>${detail}.</p>`}
   </div>`;
 }
 
-const Problem = ({ problem }) => htm`<li>
-    <b>${problem.detail}.</b>
+const Problem = ({ problem }) => htm`
+    <b>${withCode(problem.detail)}.</b>
     ${
       problem.runbook &&
       htm`<span>${problem.nextStep}. Runbook: <code>${problem.runbook}</code></span>`
+    }`;
+
+/** The problems, each with its next step. The further ones of an archive are named, and open on request. */
+function Todo({ overview: { problems, archives } }) {
+  const show = ([first, ...others]) => htm`<li>
+    <${Problem} problem=${first} />
+    ${
+      others.length > 0 && htm`<details>
+      <summary>Also: ${others.map(({ detail }) => detail.split(": ")[0]).join(". ")}</summary>
+      ${others.map((problem) => htm`<p><${Problem} problem=${problem} /></p>`)}
+    </details>`
     }
   </li>`;
-
-/** The problems, each with its next step. */
-const Todo = (
-  { problems },
-) => htm`<ul class=${`todo ${problems[0].severity}`} aria-label="Problems">
-    ${problems.map((problem) => htm`<${Problem} problem=${problem} />`)}
+  return htm`<ul class=${`todo ${problems[0].severity}`} aria-label="Problems">
+    ${groupProblems(problems, archives).map(show)}
   </ul>`;
+}
 
 /** More keys are only estimated, because a count reads them all. */
 const exactCountMax = 50_000;
@@ -94,24 +111,36 @@ function Load({ events }) {
   </div>`;
 }
 
-/** Commands for a new cluster, in place of charts without lines. */
+/** Commands for what a new cluster still lacks, in place of charts without lines. */
 function FirstSteps({ overview }) {
   const { peerAddress } = overview.nodes.find(({ name }) => name === overview.node);
+  const names = overview.nodes.map(({ name }) => name);
+  const freeName =
+    names.map((_, index) => `node${index + 2}`).find((name) => !names.includes(name)) ?? "node1";
+  const missingCount = 3 -
+    overview.nodes.filter(({ role }) => role === "data" || role === "witness").length;
   const steps = [
     ["Write a key", `curl -X PUT ${location.origin}/v1/kv/greeting -d hello`],
     ["Keep old versions of some keys for longer", "ankylo retention set settings/ 30d"],
-    [
-      "Tolerate a node failure: start two more nodes, each with a unique name",
-      `ankylo serve --join ${peerAddress} --name node2`,
+    missingCount > 0 && [
+      `Tolerate a node failure: start ${many(missingCount, "more node")}, with unique names`,
+      `ankylo serve --join ${peerAddress} --name ${freeName}`,
     ],
-    [
+    overview.backupVerdict === null && [
       "Enable point-in-time recovery: start with an archive",
       "ankylo serve --archive s3://bucket/prefix",
     ],
-  ];
+  ].filter((step) => step !== false);
   return htm`<${Section} title="First steps">
     ${steps.map(([what, text]) => htm`<p>${what}</p><${Command} text=${text} />`)}
   <//>`;
+}
+
+/** Has the archiver list an archive once, when the page opens. By itself, it notices deleted objects only within an hour. */
+function ArchiveCheck({ target }) {
+  // The verdict and the Backups page report a failure, so the frame need not.
+  void useAnswer(`/v1/admin/backups?${queryOf({ target })}`, 0, { timeoutMs: 60_000 }).problem;
+  return null;
 }
 
 export function Overview({ overview, who, isAdmin }) {
@@ -121,8 +150,12 @@ export function Overview({ overview, who, isAdmin }) {
   const events = happened?.events ?? [];
   const isEmpty = !overview.standby && map?.shards?.every(({ sizeBytes }) => sizeBytes === 0);
   return htm`
+    ${
+      isAdmin && !overview.standby &&
+      overview.archives.map(({ target }) => htm`<${ArchiveCheck} key=${target} target=${target} />`)
+    }
     <${Verdict} overview=${overview} />
-    ${problems.length > 0 && htm`<${Todo} problems=${problems} />`}
+    ${problems.length > 0 && htm`<${Todo} overview=${overview} />`}
     <${ConflictNotice} />
     <${Questions} overview=${overview} who=${who} isAdmin=${isAdmin} />
     <div class="columns">

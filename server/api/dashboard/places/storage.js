@@ -3,43 +3,50 @@
  *
  * @module
  */
-import { post } from "../core/ask.js";
+import { serverNow } from "../core/ask.js";
 import { nameOf, showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { linkTo } from "../core/place.js";
 import { fullness } from "../core/verdict.js";
-import { htm, useState } from "../core/view.js";
-import { ago, bytes, duration, percent, spell } from "../core/words.js";
+import { htm } from "../core/view.js";
+import { ago, bytes, many, percent, spell, unknown } from "../core/words.js";
+import { Action } from "../parts/action.js";
+import { JobStatus, useJob } from "../parts/followed_job.js";
 import { Headline, Section } from "../parts/heading.js";
+import { Holders } from "../parts/holders.js";
 import { Bar, DiskBar } from "../parts/node_table.js";
 import { figures, Table } from "../parts/table.js";
-import { attempt } from "../core/actions.js";
 
-const nodeCountMax = 12;
+const vacuumPath = "/v1/admin/vacuum";
 
-/** A column of sizes, its title with the colour that they have in the bars. */
-const sizeColumn = (colour, title, field) => ({
-  title: htm`<i class=${`dot ${colour}`} />${title}`,
-  kind: "number wide",
-  show: ({ disk }) => bytes(disk[field]),
-});
+const sizeColumn = (title, field) => figures(title, ({ disk }) => bytes(disk?.[field]), "wide");
+
+function showDisk({ alive, reported, seenAt, disk }) {
+  if (disk?.totalBytes) return htm`<${DiskBar} disk=${disk} />`;
+  if (alive) return reported === false ? htm`<span class="warning">no response</span>` : unknown;
+  const heard = seenAt === null ? "" : `, last seen ${ago(seenAt, serverNow())}`;
+  return htm`<span class="warning">down${heard}</span>`;
+}
 
 const diskColumns = [
   { title: "Node", show: (node) => htm`<b>${node.name}</b>` },
-  { title: "Disk", kind: "broad", show: ({ disk }) => htm`<${DiskBar} disk=${disk} />` },
+  { title: "Disk", kind: "broad", show: showDisk },
   figures("Used", (node) => percent(fullness(node))),
-  figures("Logical size", ({ disk }) => bytes(disk.logicalBytes)),
-  sizeColumn("live", "Live data", "liveBytes"),
-  sizeColumn("past", "Old versions", "historyBytes"),
-  figures("Raft log", ({ disk }) => bytes(disk.logBytes), "wide"),
-  figures("Reclaimable", ({ disk }) => bytes(disk.reclaimableBytes), "wide"),
+  sizeColumn("Logical size", "logicalBytes"),
+  sizeColumn("Live data", "liveBytes"),
+  sizeColumn("Old versions", "historyBytes"),
+  sizeColumn("Raft log", "logBytes"),
+  sizeColumn("Reclaimable", "reclaimableBytes"),
 ];
+
+const byName = new Intl.Collator("en", { numeric: true });
 
 const sizeOf = (prefix) => prefix.liveBytes + prefix.heldBytes + prefix.deadBytes;
 const textOf = (item) => showKey(nameOf(item));
 
 /** The sizes of keys by their first segment. They are counted on request: it reads all data of a node. */
-function Prefixes({ job, count }) {
+function Prefixes() {
+  const [job, follow] = useJob();
   const prefixes = (job?.result?.prefixes ?? []).toSorted((left, right) =>
     sizeOf(right) - sizeOf(left)
   );
@@ -61,51 +68,18 @@ function Prefixes({ job, count }) {
     { title: "Share", kind: "most bare", show },
     figures("Size", (prefix) => bytes(sizeOf(prefix))),
   ];
-  const isRunning = job?.state === "running";
-  const when = isRunning ? "scanning" : job?.finishedAt ? `scanned ${ago(job.finishedAt)}` : "";
-  const end = htm`${when}
-    <button class="bare" disabled=${isRunning} onClick=${count}>Scan now</button>`;
+  const scan = async (send) => follow(await send(vacuumPath, { json: { report: true } }));
+  const end = htm`<${Action} class="bare" disabled=${job?.state === "running"} run=${scan}>
+    Scan now
+  <//>`;
   return htm`<${Section} title="Space by prefix" end=${end}>
     ${
       prefixes.length > 0
-        ? htm`<${Table} columns=${columns} rows=${prefixes.slice(0, 20)} nameOf=${textOf}
+        ? htm`<${Table} columns=${columns} rows=${prefixes} nameOf=${textOf}
         titles=${false} />`
         : htm`<p class="soft">A scan reads all keys on this node. It does not block reads and writes.</p>`
     }
-  <//>`;
-}
-
-const holderWords = {
-  export: "Export",
-  watch: "Watch",
-  backup: "Backup",
-  link: "Link",
-  cursor: "List cursor",
-  stream: "Stream",
-  read: "Read",
-  retention: "Default retention",
-  rule: "Retention rule",
-};
-
-/** The holders of old versions, and the way to make them let go. */
-function Holders({ holders, release }) {
-  const showWho = ({ kind, owner }) =>
-    htm`${holderWords[kind] ?? kind}${owner && htm` of <b>${owner}</b>`}`;
-  const showAge = ({ age, time }) => (age === null ? "" : duration(Date.now() - Date.parse(time)));
-  const showRelease = (holder) =>
-    holder.isHoldingBack && holder.age !== null &&
-    htm`<button onClick=${() => release(holder)}>Release</button>`;
-  const showWay = ({ isHoldingBack }) =>
-    isHoldingBack ? htm`<b>yes</b>` : htm`<span class="soft">no</span>`;
-  const columns = [
-    { title: "Pinned by", show: showWho },
-    figures("Oldest version", ({ time }) => ago(time)),
-    figures("Age", showAge, "wide"),
-    figures("Blocks VACUUM", showWay),
-    figures(htm`<span class="hidden">Action</span>`, showRelease),
-  ];
-  return htm`<${Section} title="Snapshot pins">
-    <${Table} columns=${columns} rows=${holders} />
+    <div role="status"><${JobStatus} job=${job} /></div>
   <//>`;
 }
 
@@ -141,66 +115,45 @@ function Indexes({ indexes }) {
   <//>`;
 }
 
-/** Starts a job, and follows it until it ends. */
-function useJob(say) {
-  const [id, setId] = useState(null);
-  const [isOver, end] = useState(false);
-  const { value } = useAnswer(id && `/v1/admin/jobs/${id}`, isOver ? 0 : 1000);
-  if (value && value.state !== "running" && !isOver) end(true);
-  const start = (body, text) =>
-    attempt(say, async () => {
-      const job = await post("/v1/admin/vacuum", body);
-      end(false);
-      setId(job.id);
-      return text;
-    });
-  return [value, start];
+function tellVacuum({ droppedCount, droppedBytes, sizeBytesBefore, sizeBytesAfter }) {
+  if (droppedCount === 0) return "Nothing was freed: any old versions are still retained or pinned";
+  const freed = `Freed ${bytes(droppedBytes)} in ${many(droppedCount, "old version")}`;
+  // VACUUM also flushes the memtable, so the files may grow.
+  if (sizeBytesAfter >= sizeBytesBefore) return freed;
+  return `${freed}. The data files shrank from ${bytes(sizeBytesBefore)} to ${
+    bytes(sizeBytesAfter)
+  }`;
 }
 
-export function Storage({ overview, say }) {
-  const { value: held, refresh } = useAnswer("/v1/admin/holders", 5000);
+function Vacuum({ node }) {
+  const [job, follow] = useJob();
+  const start = async (send) => follow(await send(vacuumPath, { json: {} }));
+  return htm`<div class="deed">
+    <${Action} disabled=${job?.state === "running"} run=${start}>Vacuum ${node} now<//>
+    <div role="status"><${JobStatus} job=${job} tellResult=${tellVacuum} /></div>
+  </div>`;
+}
+
+export function Storage({ overview }) {
   const { value: kept } = useAnswer("/v1/admin/retention");
   const { value: declared } = useAnswer("/v1/admin/indexes", 5000);
-  const [vacuum, startVacuum] = useJob(say);
-  const [report, startReport] = useJob(say);
-  const nodes = overview.nodes.filter(({ disk }) => disk !== null)
-    .sort((left, right) => fullness(right) - fullness(left));
-  const own = nodes.find(({ name }) => name === overview.node);
-  const debt = nodes.reduce((total, { disk }) => total + disk.reclaimableBytes, 0);
-  const release = async ({ id, owner }) => {
-    await attempt(say, async () => {
-      await post("/v1/admin/vacuum", { release: id });
-      return `Released the snapshot of ${owner}`;
-    });
-    refresh();
-  };
-  const isAtWork = vacuum?.state === "running";
+  const nodes = overview.nodes.filter(({ role, disk }) => role === "data" || disk !== null)
+    .sort((left, right) => byName.compare(left.name, right.name));
+  const debt = nodes.reduce((total, { disk }) => total + (disk?.reclaimableBytes ?? 0), 0);
   return htm`
     <${Headline} title=${debt > 0 ? `${bytes(debt)} can be reclaimed` : "Storage"}>
       Logical size estimates the live data before compression. Stored sizes differ between replicas, which flush
       and compact independently. Expired versions are removed in the background, or immediately by VACUUM.
     <//>
-    <${Table} columns=${diskColumns} rows=${nodes.slice(0, nodeCountMax)}
-      nameOf=${({ name }) => name} />
-    <p class="key narrow">
+    <${Table} columns=${diskColumns} rows=${nodes} nameOf=${({ name }) => name} />
+    <p class="key">
       <span><i class="live" />live data</span><span><i class="past" />old versions</span>
-      <span><i class="other" />other files</span>
+      <span><i class="other" />Raft log and other files</span>
     </p>
-    ${
-      own && htm`<div class="deed">
-      <button disabled=${isAtWork}
-        onClick=${() =>
-          startVacuum({}, `VACUUM is running on ${own.name}; reads and writes continue`)}>
-        ${isAtWork ? "VACUUM is running" : `Vacuum ${own.name} now`}
-      </button>
-    </div>`
-    }
-    ${
-      held && kept && htm`<div class="columns">
-      <${Prefixes} job=${report} count=${() => startReport({ report: true }, "Scan started")} />
-      <${Rules} ...${kept} />
-      <${Holders} ...${held} release=${release} />
-    </div>`
-    }
+    ${nodes.some(({ name }) => name === overview.node) && htm`<${Vacuum} node=${overview.node} />`}
+    <div class="stack">
+      <${Holders} />
+      <div class="columns"><${Prefixes} />${kept && htm`<${Rules} ...${kept} />`}</div>
+    </div>
     ${declared?.indexes.length > 0 && htm`<${Indexes} ...${declared} />`}`;
 }

@@ -1,5 +1,9 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { answerQuestions } from "../../../../../server/api/dashboard/core/verdict.js";
+import {
+  answerQuestions,
+  groupProblems,
+  withoutProblems,
+} from "../../../../../server/api/dashboard/core/verdict.js";
 
 const gibibyte = 2 ** 30;
 
@@ -77,4 +81,19 @@ Deno.test("answerQuestions() does not call the copy of a silent node up to date"
   const shards = { count: 1, copies: 3, latest: { shard: 1, node: "node2", lagMs: 0 } };
   equal(answerQuestions(overview({ shards }))[1].detail, "all replicas are up to date");
   match(answerQuestions(overview({ shards, nodes: silent }))[1].detail, /reachable replicas/);
+});
+
+Deno.test("withoutProblems() keeps only what a verdict adds to a listed problem", () => {
+  const problems = [{ detail: "node1 is slow" }];
+  const details = ["node1 is slow", "node1 is slow. Others serve", "node1 is slower"];
+  deepEqual(details.map((one) => withoutProblems(one, problems)), ["", "Others serve", details[2]]);
+  const backupVerdict = { state: "warning", headline: "At risk", ...problems[0] };
+  equal(answerQuestions(overview({ problems, backupVerdict }))[3].detail, "see the problem above");
+});
+
+Deno.test("groupProblems() joins the problems of one archive, and no others", () => {
+  const problems = ["s3://a is late", "disk", "backup (s3://ab)", "backup (s3://a)", "disk"]
+    .map((detail) => ({ detail }));
+  const groups = groupProblems(problems, [{ target: "s3://a" }, { target: "s3://ab" }]);
+  deepEqual(groups, [[0, 3], [1], [2], [4]].map((group) => group.map((at) => problems[at])));
 });
