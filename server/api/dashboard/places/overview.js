@@ -130,7 +130,7 @@ function FirstSteps({ overview }) {
       "Enable point-in-time recovery: start with an archive",
       "ankylo serve --archive s3://bucket/prefix",
     ],
-  ].filter((step) => step !== false);
+  ].filter(Array.isArray);
   return htm`<${Section} title="First steps">
     ${steps.map(([what, text]) => htm`<p>${what}</p><${Command} text=${text} />`)}
   <//>`;
