@@ -4,6 +4,9 @@
  * A full table keeps its costliest rows, and merges the others into wider ones. So no work is lost, and a client that
  * spreads its load over many shapes still stands out.
  *
+ * A second instance has the totals by token and address. Its rows have the address in place of the operation, and no
+ * shape, so that many addresses do not displace the shapes.
+ *
  * @module
  */
 import { widerPattern } from "./key_patterns.ts";

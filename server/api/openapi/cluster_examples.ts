@@ -5,9 +5,8 @@
  */
 import type { Examples } from "./example_parts.ts";
 
+const scanToken = { token: "reports", tokenId: "3f9a1c07b2e84d65" };
 const scanTotals = {
-  token: "reports",
-  tokenId: "3f9a1c07b2e84d65",
   cost: 2_644_800,
   share: 1,
   calls: 120,
@@ -168,8 +167,10 @@ export const clusterExamples: Examples = {
   getTop: {
     url: "/v1/top",
     response: {
-      tokens: [scanTotals],
+      tokens: [{ ...scanToken, ...scanTotals, requestsPerSecond: null }],
+      addresses: [{ address: "10.0.0.7", tokens: ["reports"], ...scanTotals }],
       requests: [{
+        ...scanToken,
         ...scanTotals,
         operation: "listKeys",
         shape: "city/* where country=?",
@@ -177,6 +178,7 @@ export const clusterExamples: Examples = {
       }],
       slow: [],
       windowMs: 300_000,
+      isTruncated: false,
       isOwnOnly: false,
       missingNodes: [],
     },

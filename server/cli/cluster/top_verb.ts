@@ -1,10 +1,11 @@
 /**
- * `ankylo top`: the tokens and request shapes that cause the most work.
+ * `ankylo top`: the tokens, request shapes and addresses that cause the most work.
  *
  * @module
  */
 import { type Command, Option } from "commander";
 import type { CliIo } from "../cli_io.ts";
+import { CliError } from "../support/cli_error.ts";
 import { withQuery } from "../support/key_argument.ts";
 import { ageText, grouped, printJson, printTable, sizeText, visible } from "../support/output.ts";
 import type { Top } from "../support/responses.ts";
@@ -20,16 +21,22 @@ interface TopOptions extends ServerVerbOptions {
   readonly limit: number;
   readonly window: string;
   readonly sort: string;
+  readonly group: "shape" | "address";
 }
 
+const tokenCountMax = 3;
 const columns: readonly string[] = ["cost", "calls", "time", "examined", "bytes", "refusals"];
 
 export function defineTop(command: Command, io: CliIo): void {
   command
     .option("--limit <n>", "maximum number of rows in each table", wholeNumber(1, 100), 10)
     .option("--window <duration>", "period to cover, from 1m to 15m", duration, "5m")
-    .addOption(new Option("--sort <column>", "column to rank by").choices(columns).default("cost"));
-  withServer(command, ["top", "top --window 1m --sort refusals"]);
+    .addOption(new Option("--sort <column>", "column to rank by").choices(columns).default("cost"))
+    .addOption(
+      new Option("--group <name>", "rank request shapes or client addresses")
+        .choices(["shape", "address"]).default("shape"),
+    );
+  withServer(command, ["top", "top --group address", "top --window 1m --sort refusals"]);
   command.action((options: TopOptions) => runTop(io, options));
 }
 
@@ -37,6 +44,12 @@ async function runTop(io: CliIo, options: TopOptions): Promise<void> {
   const { limit, window, sort } = options;
   const path = withQuery("/v1/top", { limit: String(limit), window, sort });
   const top = await clientOf(io, options).json<Top>(path);
+  if (options.group === "address" && top.addresses === undefined) {
+    throw new CliError(
+      "upgrading",
+      "This node's release does not record addresses: ask an upgraded one",
+    );
+  }
   if (top.missingNodes.length > 0) {
     io.writeError(
       `warning: requests served by ${visible(top.missingNodes.join(", "))} are missing: ` +
@@ -48,7 +61,8 @@ async function runTop(io: CliIo, options: TopOptions): Promise<void> {
   if (top.requests.length === 0) await io.write(`no requests ${scope}\n`);
   else {
     await io.write(`Requests ${scope}, by ${sort}:\n`);
-    await printRanking(io, top);
+    await (options.group === "address" ? printAddresses : printRanking)(io, top);
+    if (top.isTruncated) await io.write(`each table has at most ${limit} rows; see --limit\n`);
   }
   if (top.slow.length === 0) return;
   await io.write("\nLatest slow requests:\n");
@@ -81,12 +95,32 @@ async function printRanking(io: CliIo, { requests, tokens }: Top): Promise<void>
   await io.write("\nTotals by token:\n");
   await printTable(
     io,
-    ["token", "ID", ...columns],
-    tokens.map((row) => [row.token ?? "-", row.tokenId ?? "-", ...totalCells(row)]),
+    ["token", "ID", ...columns, "rate limit"],
+    tokens.map((
+      row,
+    ) => [
+      row.token ?? "-",
+      row.tokenId ?? "-",
+      ...totalCells(row),
+      row.requestsPerSecond ? `${grouped(row.requestsPerSecond)}/s` : "",
+    ]),
   );
 }
 
-function totalCells(row: Top["tokens" | "requests"][number]): string[] {
+async function printAddresses(io: CliIo, { addresses }: Top): Promise<void> {
+  await printTable(
+    io,
+    ["address", "tokens", ...columns],
+    addresses.map((row) => {
+      const names = row.tokens.slice(0, tokenCountMax).map((name) => name ?? "-").join(", ");
+      const restCount = row.tokens.length - tokenCountMax;
+      const tokens = restCount > 0 ? `${names} and ${restCount} more` : names;
+      return [row.address ?? "unknown", tokens, ...totalCells(row)];
+    }),
+  );
+}
+
+function totalCells(row: Top["tokens" | "requests" | "addresses"][number]): string[] {
   return [
     `${grouped(100 * row.share, 1)}%`,
     grouped(row.calls),

@@ -131,11 +131,12 @@ export class RequestServer extends RequestPipeline<AppContext> {
   }
 
   /** Adds the statistics of an HTTP worker to those of this thread. */
-  addFigures({ meters, counts, requests, secretUses, statistics }: Figures): void {
+  addFigures({ meters, counts, requests, secretUses, statistics, addresses }: Figures): void {
     this.requestLog.add(requests);
     this.authenticator.expiries.add(secretUses);
     const nowMs = this.context.clock.monotonicMs();
     for (const [id, totals] of statistics) this.recorder.usage.statistics.add(id, totals, nowMs);
+    for (const [id, totals] of addresses) this.recorder.usage.addresses.add(id, totals, nowMs);
     moveCounts(counts, this.counts);
     for (const [operation, figures] of meters) {
       const meter = this.recorder.meters.get(operation) ?? new RouteMeter(figures.auditRank);

@@ -76,6 +76,7 @@ export interface Figures {
   readonly requests: LoggedRequests;
   readonly secretUses: SecretUses;
   readonly statistics: Rows;
+  readonly addresses: Rows;
   readonly gauges: Readonly<Record<string, number>>;
   /** Since the start of the worker. */
   readonly load: ThreadLoad | undefined;
@@ -225,6 +226,8 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     if (request instanceof PassedRequest) exchange.address = request.address;
     exchange.route = route;
     exchange.isRead = route.traits.retry === "always";
+    // The client of a costly request often disconnects before the response, and its address is then lost.
+    if (!route.traits.hasKeyInPath) exchange.clientAddress();
     this.audit.began(route, exchange);
     this.#inWorkCount++;
     noteRequest(this.context.clock);
@@ -340,6 +343,7 @@ export abstract class RequestPipeline<Context extends WorkerContext>
       requests: this.requestLog.take(),
       secretUses: this.authenticator.expiries.take(),
       statistics: this.recorder.usage.statistics.take(),
+      addresses: this.recorder.usage.addresses.take(),
       gauges: this.gauges(),
       load: this.context.meter?.load(),
     };

@@ -28,6 +28,8 @@ const wastefulLengthMax = 1_000;
 
 export class UsageRecorder {
   readonly statistics: RequestStatistics = new RequestStatistics();
+  /** The same totals by token and address. */
+  readonly addresses: RequestStatistics = new RequestStatistics();
   readonly #sampler: HotKeys;
   readonly #edits = new EditCosts();
 
@@ -41,6 +43,11 @@ export class UsageRecorder {
     if (exchange.lateStatus !== undefined) return this.#recordLater(route, exchange);
     const weight = this.#sampler.weightOf(exchange.usage, nowMs);
     if (weight > 0) this.#record(route, exchange, { status, nowMs, weight });
+  }
+
+  #add(ids: RowIds, totals: Totals, nowMs: number): void {
+    this.statistics.add(ids.shape, totals, nowMs);
+    this.addresses.add(ids.address, totals, nowMs);
   }
 
   #recordLater(route: RouteDescription, exchange: Exchange): void {
@@ -67,16 +74,16 @@ export class UsageRecorder {
         const totals = totalsOf(usage, weight * share, timeMs * share);
         totals.calls = calls * count;
         totals.refusals = calls * (isFailure(status) ? count : failedCount);
-        this.statistics.add(idOf(route, exchange, shape), totals, nowMs);
+        this.#add(idsOf(route, exchange, shape), totals, nowMs);
       }
       return;
     }
-    const id = idOf(route, exchange, shapeOf(route, exchange));
+    const ids = idsOf(route, exchange, shapeOf(route, exchange));
     const totals = totalsOf(usage, weight, timeMs);
     totals.calls = calls;
     totals.refusals = isFailure(status) ? calls : 0;
-    this.statistics.add(id, totals, nowMs);
-    if (usage.isStreamed) this.#follow(id, exchange);
+    this.#add(ids, totals, nowMs);
+    if (usage.isStreamed) this.#follow(ids, exchange);
   }
 
   #recordEdits(route: RouteDescription, exchange: Exchange, weight: number): void {
@@ -93,22 +100,34 @@ export class UsageRecorder {
         bytes: 0,
         refusals: 0,
       };
-      this.statistics.add(idOf(route, exchange, shape), totals, clock.monotonicMs());
+      this.#add(idsOf(route, exchange, shape), totals, clock.monotonicMs());
     });
   }
 
   /** Records the work of a stream as it happens. */
-  #follow(id: RowId, { usage, context: { clock } }: Exchange): void {
+  #follow(ids: RowIds, { usage, context: { clock } }: Exchange): void {
     usage.reset();
     usage.onLateWork = (): void => {
-      this.statistics.add(id, totalsOf(usage, 1, usage.readMs), clock.monotonicMs());
+      this.#add(ids, totalsOf(usage, 1, usage.readMs), clock.monotonicMs());
       usage.reset();
     };
   }
 }
 
-function idOf({ operation }: RouteDescription, { caller }: Exchange, shape: Shape): RowId {
-  return rowId([caller.id, caller.made?.name ?? caller.id, operation, shape.pattern, shape.detail]);
+/** The rows to which a request adds. */
+interface RowIds {
+  readonly shape: RowId;
+  readonly address: RowId;
+}
+
+/** Only the sampled requests get here, so the others never ask the runtime for their address. */
+function idsOf({ operation }: RouteDescription, exchange: Exchange, shape: Shape): RowIds {
+  const { id, made } = exchange.caller;
+  const name = made?.name ?? id;
+  return {
+    shape: rowId([id, name, operation, shape.pattern, shape.detail]),
+    address: rowId([id, name, exchange.clientAddress(), "", ""]),
+  };
 }
 
 function totalsOf(usage: RequestUsage, weight: number, timeMs: number): Totals {

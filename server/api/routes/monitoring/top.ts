@@ -1,5 +1,5 @@
 /**
- * `/v1/top`: the tokens and request shapes that cause the most work, on all nodes.
+ * `/v1/top`: the tokens, request shapes and addresses that cause the most work, on all nodes.
  *
  * Without `admin` on all keys, a token sees only its own requests.
  *
@@ -42,6 +42,8 @@ interface Question {
 
 interface Report {
   readonly rows: Rows;
+  /** By token and address. Release 0.6.0 sends none. */
+  readonly addresses?: Rows;
   readonly advice: readonly (readonly [RowId, string])[];
   readonly slow: readonly SlowRequest[];
 }
@@ -51,9 +53,12 @@ const askMsMax = 3_000;
 const catalogMsMax = 500;
 const limitMax = 100;
 
-const totalsProperties = {
+const tokenProperties = {
   token: described("string|null", "Name of the token; null for requests without a valid one"),
   tokenId: "string|null",
+} as const;
+
+const totalsProperties = {
   cost: described("integer", "Estimated work, in units of one scanned entry"),
   share: described(
     "number",
@@ -67,8 +72,24 @@ const totalsProperties = {
 } as const;
 
 export const topSchema = objectSchema("Top", {
-  tokens: listSchema(objectSchema("TokenLoad", totalsProperties)),
+  tokens: listSchema(objectSchema("TokenLoad", {
+    ...tokenProperties,
+    ...totalsProperties,
+    "requestsPerSecond?": described(
+      "integer|null",
+      "Its rate limit; present for a valid API-issued token",
+    ),
+  })),
+  addresses: listSchema(objectSchema("AddressLoad", {
+    address: described("string|null", "IP address of the client; null if it is unknown"),
+    tokens: described(
+      listSchema({ type: ["string", "null"] }),
+      "Names of its tokens, costliest first",
+    ),
+    ...totalsProperties,
+  })),
   requests: listSchema(objectSchema("RequestLoad", {
+    ...tokenProperties,
     ...totalsProperties,
     operation: described("string", "Operation ID, as in the metrics"),
     shape: described("string", "Pattern of the keys, and the query without its values"),
@@ -76,6 +97,10 @@ export const topSchema = objectSchema("Top", {
   })),
   slow: described(listSchema(slowRequestSchema), "The latest of the last hour, latest first"),
   windowMs: "integer",
+  isTruncated: described(
+    "boolean",
+    "True if tokens, addresses or requests has more rows than the limit",
+  ),
   isOwnOnly: described("boolean", "True if only the requests of the caller's token are included"),
   missingNodes: missingNodesSchema,
 });
@@ -88,10 +113,11 @@ export function topRoutes(server: RequestServer) {
     kind: "top",
     async answer({ windowMs, tokenId, rights }) {
       await server.fronts?.gather();
-      const { statistics } = server.recorder.usage;
+      const { statistics, addresses } = server.recorder.usage;
       const rows = statistics.recent(clock.monotonicMs(), { windowMs, tokenId });
       return {
-        rows: rows.map(([id, totals]) => [id, { ...totals, wasteful: undefined }] as const),
+        rows: withoutQueries(rows),
+        addresses: withoutQueries(addresses.recent(clock.monotonicMs(), { windowMs, tokenId })),
         advice: await adviceFor(rows, { context, rights: new Rights(rights) }),
         slow: server.requestLog.recent(clock.wallMicros() / 1_000).slow
           .filter(({ token }) => tokenId === undefined || token === tokenId),
@@ -105,7 +131,7 @@ export function topRoutes(server: RequestServer) {
     traits: traits.localRead,
     access: "token",
     tag: "Monitoring",
-    summary: "Rank tokens and request shapes by the work that they cause, on all nodes",
+    summary: "Rank tokens, request shapes and addresses by the work that they cause, on all nodes",
     parameters: {
       limit: "Maximum length of each list; 10 by default",
       window: "Period to cover, extended to whole minutes; 5m by default",
@@ -129,12 +155,27 @@ export function topRoutes(server: RequestServer) {
       const column = sort === "time" ? "timeMs" : sort;
       const ranked = (all: Rows): Rows =>
         all.toSorted(([, left], [, right]) => right[column] - left[column]).slice(0, limit);
+      const tokens = byToken(rows);
+      const addresses = byAddress([...reports.values()].flatMap(addressRowsOf));
       return exchange.answerObject({
-        tokens: ranked(byToken(rows)).map((row) => totalsObject(row, wholeCost)),
+        tokens: ranked(tokens).map(([id, totals]) => {
+          const made = context.cluster.access.tokens.find((token) => token.id === rowName(id)[0]);
+          return {
+            ...tokenObject(id),
+            ...totalsObject(totals, wholeCost),
+            ...made && { requestsPerSecond: made.requestsPerSecond ?? null },
+          };
+        }),
+        addresses: ranked(addresses.rows).map(([address, totals]) => ({
+          address: address || null,
+          tokens: [...addresses.tokenNames.get(address) ?? []],
+          ...totalsObject(totals, wholeCost),
+        })),
         requests: ranked(rows).map((row) => {
           const [, , operation, pattern, detail] = rowName(row[0]);
           return {
-            ...totalsObject(row, wholeCost),
+            ...tokenObject(row[0]),
+            ...totalsObject(row[1], wholeCost),
             operation,
             shape: shapeText({ pattern, detail }),
             advice: advice.get(row[0]) ?? null,
@@ -142,6 +183,7 @@ export function topRoutes(server: RequestServer) {
         }),
         slow: latestSlow(reports, limit),
         windowMs: Math.round(windowMs),
+        isTruncated: Math.max(rows.length, addresses.rows.length) > limit,
         isOwnOnly: !rights.isAll,
         missingNodes: question.missingFrom(reports),
       });
@@ -175,11 +217,35 @@ function byToken(rows: Rows): Rows {
   }));
 }
 
-function totalsObject([id, totals]: readonly [RowId, Totals], wholeCost: number) {
+function withoutQueries(rows: Rows): Rows {
+  return rows.map(([id, totals]) => [id, { ...totals, wasteful: undefined }]);
+}
+
+/** The requests of a node that reports no addresses have an unknown one. */
+function addressRowsOf({ addresses, rows }: Report): Rows {
+  return addresses ?? byToken(rows);
+}
+
+/** Adds up rows of tokens and addresses. The ID of each sum is its address. */
+function byAddress(given: Rows): { rows: Rows; tokenNames: Map<string, Set<string | null>> } {
+  const tokenNames = new Map<string, Set<string | null>>();
+  const rows = mergedRows(
+    mergedRows(given).map(([id, totals]) => {
+      const [, tokenName, address] = rowName(id);
+      tokenNames.getOrInsert(address, new Set()).add(tokenName || null);
+      return [address, totals];
+    }),
+  );
+  return { rows, tokenNames };
+}
+
+function tokenObject(id: RowId) {
   const [tokenId, tokenName] = rowName(id);
+  return { token: tokenName || null, tokenId: tokenId || null };
+}
+
+function totalsObject(totals: Totals, wholeCost: number) {
   return {
-    token: tokenName || null,
-    tokenId: tokenId || null,
     cost: Math.round(totals.cost),
     share: Math.round(1_000 * totals.cost / Math.max(1, wholeCost)) / 1_000,
     calls: totals.calls,

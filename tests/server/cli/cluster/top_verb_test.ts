@@ -91,6 +91,12 @@ for (const [setup, flags] of Object.entries(setups)) {
       await root.http("POST /v2/snapshot_read", { body, type: "application/x-protobuf" });
       await untilRow('readKv ["cart", *] range', ({ examined }) => examined === 50);
     });
+    await test.step("all ports and threads record the client's address", async () => {
+      deepEqual((await top()).addresses.map(({ address, share }) => [address, share]), [[
+        "127.0.0.1",
+        1,
+      ]]);
+    });
   });
 }
 

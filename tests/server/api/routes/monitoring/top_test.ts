@@ -2,6 +2,8 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
 import type { Top } from "../../../../../server/cli/support/responses.ts";
 import { ShardError } from "../../../../../server/node/mod.ts";
+import { PassedRequest } from "../../../../../server/requests/forwarding/passed_requests.ts";
+import { rowCountMax } from "../../../../../server/telemetry/request_statistics.ts";
 import { sumBy } from "../../../../../storage/env/mod.ts";
 import { type Harness, harness, problem, put } from "../../../../support/server/harness.ts";
 import { memberView } from "../../../../support/server/memory_cluster.ts";
@@ -128,4 +130,52 @@ Deno.test("a slow request is logged and listed with its shape and a well-formed 
   );
   deepEqual(logged.map(({ fields }) => fields.traceparent), [undefined, valid]);
   equal(JSON.stringify(logged).includes("secret"), false);
+});
+
+Deno.test("GET /v1/top groups by the client's address, within a bound, and only a limited token's own", async () => {
+  const h = harness({ tokens: [{ name: "root", token: "root" }] });
+  const root = { authorization: "Bearer root" };
+  const shop = await grant(h.cluster, { name: "shop", requestsPerSecond: 1e6 }, { "": "read" });
+  const forward = async (address: string, headers: Record<string, string>): Promise<void> => {
+    const request = Object.assign(new PassedRequest("/v1/kv/a", { headers }), { address });
+    await (await h.server.answer(request)).text();
+    h.clock.advance(10);
+  };
+  for (const headers of [shop, shop, root]) await forward("192.0.2.7", headers);
+  await forward("192.0.2.8", root);
+  const rowsOf = ({ addresses }: Top) =>
+    addresses.filter(({ address }) => address !== "10.0.0.7")
+      .map(({ address, tokens, calls }) => [address, tokens, calls]);
+  const all = await top(h, "", root);
+  deepEqual(rowsOf(all), [["192.0.2.7", ["shop", "root"], 3], ["192.0.2.8", ["root"], 1]]);
+  deepEqual(all.tokens.map(({ requestsPerSecond }) => requestsPerSecond).sort(), [1e6, undefined]);
+  deepEqual(rowsOf(await top(h, "", shop)), [["192.0.2.7", ["shop"], 2]]);
+
+  for (let at = 0; at < 1_500; at++) await forward(`2001:db8::${at}`, root);
+  const crowded = await top(h, "?limit=2", root);
+  deepEqual([crowded.addresses[0].address, crowded.isTruncated], ["(other)", true]);
+  deepEqual(rowsOf(crowded)[1], ["192.0.2.7", ["shop", "root"], 3]);
+  ok(h.server.recorder.usage.addresses.take().length <= rowCountMax);
+});
+
+Deno.test("GET /v1/top knows the address of a scanner that has disconnected before the response", async () => {
+  const h = harness();
+  let isConnected = true;
+  const connection = {
+    get remoteAddr(): { hostname: string } {
+      if (!isConnected) throw new TypeError("Request closed");
+      return { hostname: "::ffff:192.0.2.7" };
+    },
+  };
+  h.database.count = () => {
+    isConnected = false;
+    return Promise.reject(new ShardError("deadline_exceeded", "Planned failure"));
+  };
+  const [route] = h.server.routes.filter(({ operation }) => operation === "listKeys");
+  await h.server.serve(
+    route,
+    new Request("http://localhost/v1/kv?prefix=a/&count_only"),
+    connection,
+  );
+  deepEqual([isConnected, (await top(h)).addresses[0].address], [false, "192.0.2.7"]);
 });
