@@ -77,6 +77,8 @@ const lines: readonly (string | CommandCall)[] = [
   "status",
   "events",
   "top",
+  "running list",
+  "running cancel --by shop",
   "hot",
   "members",
   "add n2=127.0.0.1:PORT --role learner",

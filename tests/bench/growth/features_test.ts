@@ -34,7 +34,7 @@ const commandReasons: Reasons = {
     /^(lease (grant|renew)|queue extend|conflicts take|analyze|vacuum|backup (incremental|differential|expire|keep|list|info)|archive check)$/,
   "It holds one lease or lock while another program runs": /^(lease (keep-alive|run)|lock|elect)$/,
   "It has a bounded output":
-    /^(stats|status|events|top|hot|members|locate|archive status|audit verify)$/,
+    /^(stats|status|events|top|running \w+|hot|members|locate|archive status|audit verify)$/,
   "It reads or changes one of a bounded number of rules or settings":
     /^(index (list|drop)|partition (set|remove)|cluster-settings|conflicts policy|archive forget|link (list|set|pause|remove|resume)|(upgrade|backup policy|restore-point|token|retention|quota|reserve) \w+)$/,
   "It needs several members, and the parts `rebuild`, `scale-out` and `failover` time those":
