@@ -27,6 +27,7 @@ import home from "./index.html" with { type: "text" };
 import { joinModules } from "./join_modules.ts";
 import logo from "./logo.svg" with { type: "text" };
 import * as modules from "./sources.ts";
+import activityStyle from "./style/activity.css" with { type: "text" };
 import dataStyle from "./style/data.css" with { type: "text" };
 import frameStyle from "./style/frame.css" with { type: "text" };
 import keysStyle from "./style/keys.css" with { type: "text" };
@@ -64,6 +65,7 @@ const texts: Readonly<Record<string, string>> = {
       keysStyle,
       dataStyle,
       workersStyle,
+      activityStyle,
     ].join(
       "\n",
     ),

@@ -54,6 +54,7 @@ export { default as "parts/key_search.js" } from "./parts/key_search.js" with { 
 export { default as "parts/key_tree.js" } from "./parts/key_tree.js" with { type: "text" };
 export { default as "parts/leases.js" } from "./parts/leases.js" with { type: "text" };
 export { default as "parts/listing.js" } from "./parts/listing.js" with { type: "text" };
+export { default as "parts/load.js" } from "./parts/load.js" with { type: "text" };
 export { default as "parts/locks.js" } from "./parts/locks.js" with { type: "text" };
 export { default as "parts/new_key.js" } from "./parts/new_key.js" with { type: "text" };
 export { default as "parts/node_actions.js" } from "./parts/node_actions.js" with { type: "text" };
@@ -65,6 +66,7 @@ export { default as "parts/query_results.js" } from "./parts/query_results.js" w
 export { default as "parts/queues.js" } from "./parts/queues.js" with { type: "text" };
 export { default as "parts/requests.js" } from "./parts/requests.js" with { type: "text" };
 export { default as "parts/ring.js" } from "./parts/ring.js" with { type: "text" };
+export { default as "parts/running.js" } from "./parts/running.js" with { type: "text" };
 export { default as "parts/series.js" } from "./parts/series.js" with { type: "text" };
 export { default as "parts/settings.js" } from "./parts/settings.js" with { type: "text" };
 export { default as "parts/shard_table.js" } from "./parts/shard_table.js" with { type: "text" };

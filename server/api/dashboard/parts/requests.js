@@ -1,5 +1,5 @@
 /**
- * Tables of the load, failed requests, slow requests and hot keys.
+ * Tables of failed requests, slow requests and hot keys.
  *
  * @module
  */
@@ -7,17 +7,7 @@ import { nameOf, showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { linkTo } from "../core/place.js";
 import { htm, useState } from "../core/view.js";
-import {
-  ago,
-  bytes,
-  clock,
-  count,
-  duration,
-  list,
-  percent,
-  unknown,
-  visible,
-} from "../core/words.js";
+import { ago, clock, count, duration, list, unknown, visible } from "../core/words.js";
 import { Section } from "./heading.js";
 import { link, Listing, remark } from "./listing.js";
 import { figures } from "./table.js";
@@ -25,7 +15,7 @@ import { figures } from "./table.js";
 const shortCount = 6;
 
 /** A listing of the first rows, with a button for the others. */
-function ShortListing({ rows, ...rest }) {
+export function ShortListing({ rows, ...rest }) {
   const [isWhole, setWhole] = useState(false);
   return htm`<${Listing} rows=${isWhole ? rows : rows?.slice(0, shortCount)} ...${rest} />
     ${
@@ -75,55 +65,16 @@ const slowColumns = [
   figures("Duration", ({ durationMs }) => duration(durationMs)),
 ];
 
-function SlowListing({ problem, rows }) {
+export function SlowListing({ problem, rows }) {
   return htm`<${ShortListing} problem=${problem} rows=${rows} columns=${slowColumns}
     nameOf=${({ node, requestId, time }) => `${node} ${requestId} ${time}`}
     empty=${remark("No request has been slow.")} />`;
 }
 
-const missingNotice = (report) =>
+export const missingNotice = (report) =>
   report?.missingNodes.length > 0 && htm`<p class="notice">
     No report from ${list(report.missingNodes)}, so some requests may be missing.
   </p>`;
-
-const tokenText = ({ token }) => visible(token ?? "no token");
-
-const loadColumns = [
-  { title: "Token", kind: "line", show: tokenText },
-  {
-    title: "Request",
-    kind: "request",
-    show: (
-      { operation, shape, advice },
-    ) => htm`<code><span class="soft">${operation}</span> ${visible(shape)}</code>
-        ${advice && htm`<p class="small"><i class="dot warning" /> ${visible(advice)}</p>`}`,
-  },
-  figures("Cost", ({ share }) => percent(share)),
-  figures("Calls", ({ calls }) => count(calls), "wide"),
-  figures("Time", ({ timeMs }) => duration(timeMs), "wide"),
-  figures("Examined", ({ examined }) => count(examined), "wide"),
-  figures("Bytes", (row) => bytes(row.bytes), "wide"),
-  figures("Refusals", ({ refusals }) => count(refusals), "wide"),
-];
-
-/** A limited token gets only its own requests. It has no access to `Requests`, so its slow ones are here. */
-export function Load() {
-  const { value, problem } = useAnswer("/v1/top?limit=30", 5000);
-  const shares = value?.tokens.slice(0, shortCount)
-    .map((row) => `${tokenText(row)} ${percent(row.share)}`);
-  return htm`<${Section} title="Load" end=${`${value?.isOwnOnly ? "this token, " : ""}last 5 min`}>
-      ${missingNotice(value)}
-      ${shares?.length > 1 && remark(`Cost by token: ${shares.join(", ")}`)}
-      <${ShortListing} problem=${problem} rows=${value?.requests} columns=${loadColumns}
-        nameOf=${({ tokenId, operation, shape }) => `${tokenId} ${operation} ${shape}`}
-        empty=${remark("No requests.")} />
-    <//>
-    ${
-      value?.isOwnOnly && htm`<${Section} title="Your slow requests" end="last hour">
-      <${SlowListing} rows=${value.slow} />
-    <//>`
-    }`;
-}
 
 /** Requires admin permission on all keys. */
 export function Requests() {

@@ -1,5 +1,5 @@
 /**
- * What went wrong: the load, failed and slow requests, hot keys, the events of the cluster, and manually started jobs.
+ * What went wrong: running requests, the load, failed and slow requests, hot keys, the events of the cluster, and manually started jobs.
  *
  * @module
  */
@@ -8,8 +8,10 @@ import { useAnswer } from "../core/live.js";
 import { gather, many, tellJob } from "../core/words.js";
 import { Events } from "../parts/events.js";
 import { Headline, Section } from "../parts/heading.js";
+import { Load } from "../parts/load.js";
 import { Bar } from "../parts/node_table.js";
-import { HotKeys, Load, Requests } from "../parts/requests.js";
+import { HotKeys, Requests } from "../parts/requests.js";
+import { Running } from "../parts/running.js";
 import { FailureChart, leaderMarks, useSeries } from "../parts/series.js";
 
 const endedCountMax = 3;
@@ -35,7 +37,7 @@ function EventSection({ events }) {
   <//>`;
 }
 
-export function Activity({ isAdmin }) {
+export function Activity({ place, isAdmin }) {
   const { value: { jobs } = { jobs: [] } } = useAnswer(isAdmin ? "/v1/admin/jobs" : null, 1000);
   const { value: { events } = { events: [] } } = useAnswer(
     isAdmin ? "/v1/events?limit=1000" : null,
@@ -47,10 +49,11 @@ export function Activity({ isAdmin }) {
     <${Headline} title=${runningCount > 0 ? `${many(runningCount, "job")} running` : "Activity"}>
       ${
         isAdmin
-          ? "Load, errors, slow requests, hot keys and events of the whole cluster."
-          : "Failed requests, your load and hot keys. Details and events require admin permission on all keys."
+          ? "Running requests, load, errors, slow requests, hot keys and events of the whole cluster."
+          : "Your running requests and load, failed requests and hot keys. Details and events require admin permission on all keys."
       }
     <//>
+    <${Running} query=${place.query} isAdmin=${isAdmin} />
     ${
       series.columns
         ? htm`<${FailureChart} series=${series} marks=${leaderMarks(events, "new leader")}>
@@ -58,7 +61,7 @@ export function Activity({ isAdmin }) {
       <//>`
         : htm`<div style="height: 182px" />`
     }
-    <div class="stack load"><${Load} /></div>
+    <div class="stack load"><${Load} isAdmin=${isAdmin} /></div>
     <div class=${isAdmin ? "columns" : ""}>
       ${
         isAdmin && htm`<div class="stack">
