@@ -29,6 +29,8 @@ export interface Difference {
   readonly isTransient: boolean;
 }
 
+type Runs = readonly [expected: readonly Exchange[], actual: readonly Exchange[]];
+
 const shrinkMs = 120_000;
 
 /** Returns the first difference, if it is repeatable. @param generated The sequence, as the default node has executed it. */
@@ -39,12 +41,20 @@ export async function differenceIn(
   const { reference, setup } = pair;
   const inputs = ({ declarations }: Setup): Set<string> => new Set(declarations.flatMap(inputsOf));
   const undeclared = inputs(reference).difference(inputs(setup));
-  const all = generated.filter(({ step }) => step.id > 0);
-  const steps = all.filter(({ step, reply }) =>
-    !step.inputs?.some((input) => undeclared.has(input)) &&
-    !intendedFor(setup).some(({ omits }) => omits?.(step, reply))
-  ).map(({ step }) => step);
-  const found = await replay(steps, pair, steps.length === all.length ? generated : undefined);
+  const isOmitted = ({ step, reply }: Exchange): boolean =>
+    step.id > 0 && (step.inputs?.some((input) => undeclared.has(input)) ||
+      intendedFor(setup).some(({ omits }) => omits?.(step, reply)));
+  let expected = generated, actual: readonly Exchange[], steps: readonly Step[];
+  // Without an omitted step, a later one may meet an intended difference too.
+  do {
+    steps = expected.filter((one) => one.step.id > 0 && !isOmitted(one)).map(({ step }) => step);
+    [expected, actual] = await runBoth(
+      steps,
+      pair,
+      expected.some(isOmitted) ? undefined : expected,
+    );
+  } while (expected.some(isOmitted));
+  const found = firstDifference([expected, actual], steps, setup);
   if (found === undefined || found.isInternalError) return found;
   // On a busy machine, an election or load shedding can fail any request.
   for (let count = 0; count < 2; count++) {
@@ -73,16 +83,24 @@ export async function report(found: Difference, pair: Pair, seed: number): Promi
   return [`The setup "${name}" differs after:`, ...steps.map(stepText), text, again].join("\n  ");
 }
 
+async function replay(steps: readonly Step[], pair: Pair): Promise<Difference | undefined> {
+  return firstDifference(await runBoth(steps, pair), steps, pair.setup);
+}
+
 /** Runs steps on both sides, unless the responses of the default node are known. */
-async function replay(
+function runBoth(
   steps: readonly Step[],
   { reference, setup }: Pair,
   known?: readonly Exchange[],
-): Promise<Difference | undefined> {
-  const [expected, actual] = await Promise.all([
-    known ?? run(reference, () => steps),
-    run(setup, () => steps),
-  ]);
+): Promise<Runs> {
+  return Promise.all([known ?? run(reference, () => steps), run(setup, () => steps)]);
+}
+
+function firstDifference(
+  [expected, actual]: Runs,
+  steps: readonly Step[],
+  setup: Setup,
+): Difference | undefined {
   for (const [at, { step, reply }] of actual.entries()) {
     const intended = intendedFor(setup).filter(({ when }) => when?.(step) ?? true);
     const hidden = intended.flatMap(({ hides }) => hides ?? []);

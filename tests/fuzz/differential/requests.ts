@@ -54,6 +54,8 @@ export function drawRequest(
       query,
       dice.recent(results.rules.filter(({ path }) => path === route.path))?.query,
     );
+    // A release that does not declare one of the rule's parameters must not get it.
+    for (const name in query) draft.inputs.add(`${operation} ${name}`);
   }
   if (operation === "watchKeys" && "key" in query) delete query.prefix;
   if (dice.chance(draft.oddness / 10)) query.unknown = 1;
