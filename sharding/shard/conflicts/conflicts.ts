@@ -154,6 +154,17 @@ export function takenValue(write: Write, view: View): Uint8Array | undefined {
   return withExpiry(taken, expiry.beaten.includes(write) ? expiryOfWrite(write) : expiry.at);
 }
 
+/** Returns what taking a lost write at a version does to its key; undefined if that write says it already. */
+export function takenOf(
+  { lost, merged }: Conflict,
+  version: number,
+): { readonly op: "set" | "delete"; readonly value: StoredValue | undefined } | undefined {
+  const value = merged ?? lost.value;
+  if ((value?.expiresAt ?? Infinity) <= version) return { op: "delete", value: undefined };
+  // The amount of a lost increment replaces the value. It is not added.
+  return merged !== undefined || lost.op === "add" ? { op: "set", value } : undefined;
+}
+
 function conflictsOf(
   key: string,
   reading: RecordReading,

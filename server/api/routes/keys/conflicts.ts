@@ -17,6 +17,7 @@ import {
   linksOf,
   policyLimits,
   type PolicyWish,
+  takenOf,
   unnamedLinks,
 } from "../../../node/mod.ts";
 import { latin1Bytes, latin1Decode, type Steps, sumBy } from "../../../../storage/env/mod.ts";
@@ -412,18 +413,6 @@ export function parseId(id: string): ConflictName | undefined {
 
 function sizeOf({ shown, lost, merged }: Conflict): number {
   return sumBy([shown.value, lost.value, merged], (value) => value?.bytes.length ?? 0);
-}
-
-/** Returns what taking the lost write at a version does to the key; undefined if that write says it already. */
-function takenOf(
-  { lost, merged }: Conflict,
-  version: number,
-): Effect<"set" | "delete"> | undefined {
-  const value = merged ?? lost.value;
-  if ((value?.expiresAt ?? Infinity) <= version) return { op: "delete", value: undefined };
-  // The amount of a lost increment replaces the value. It is not added.
-  const isAmount = lost.op !== "set" && value !== undefined;
-  return merged !== undefined || isAmount ? { op: "set", value } : undefined;
 }
 
 function conflictJson(conflict: Conflict, version: number, shape: EntryShape): string {
