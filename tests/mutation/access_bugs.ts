@@ -39,8 +39,8 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "a token is rotated into a secret that outlasts the one that asks",
     file: "server/api/routes/admin/tokens.ts",
-    find: "        checkWithin(caller, token);\n        const { id, digest",
-    replace: "        const { id, digest",
+    find: "        checkLifetime(caller, token);\n        if (!sharesRate",
+    replace: "        if (!sharesRate",
     tests: ["tests/server/api/routes/admin/tokens_test.ts"],
   },
   {
