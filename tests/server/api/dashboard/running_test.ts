@@ -97,6 +97,7 @@ Deno.test({
     await test.step("a rate limit is set beside the token's load, and undone", async () => {
       const limit = async (): Promise<number | null> =>
         (await reports.http("GET /v1/token")).requestsPerSecond;
+      await page.setViewportSize({ width: 390, height: 900 });
       await page.getByRole("button", { name: "Limit reports" }).click();
       await page.getByLabel("Operations per second for reports").fill("500");
       await inspect(page, "rate_limit");
