@@ -52,6 +52,8 @@ async def listed_entry(connection: Connection, key: str, version: object) -> Ent
     """Find a version in a key's history, which has values from before the retention period."""
     if not isinstance(version, str) or not re.fullmatch("[0-9a-f]{16}0000", version):
         return None
+    if key in (".", ".."):
+        return None
     # Old versions never change, so any replica will do.
     cursor = f"{int(version, 16) + 0x10000:020x}"
     path = path_of("history", text(key), cursor=cursor, limit=1, consistency="eventual")

@@ -1,7 +1,7 @@
 /**
  * Finds the values that a key's history lists.
  *
- * A value is retained for as long as any version at which the key had it is readable. Its own version may be far
+ * A value is retained while some version at which the key had it is readable. Its own version may be far
  * older than the retention period, and a read at that version then fails.
  *
  * @module

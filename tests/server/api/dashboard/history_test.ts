@@ -82,7 +82,7 @@ Deno.test({
     }),
 });
 
-/** Ages the values under a rule of no retention, and then lengthens it, so that no step races with VACUUM. */
+/** Ages the values under a rule of no retention, lengthens it so that no step races with VACUUM, and splits a shard. */
 async function writeAgedData(node: NodeProcess): Promise<void> {
   for (const key of agedKeys) {
     await send(node, `PUT /v1/kv/shop/${key}${key === "ttl-removed" ? "?ttl=30d" : ""}`, "old");
@@ -95,6 +95,10 @@ async function writeAgedData(node: NodeProcess): Promise<void> {
     return pages.every(({ oldest }) => oldest > versionstamp);
   });
   await retain(node, "shop/", { retention: "30m" });
+  await send(node, "POST /v1/admin/cluster/split", { shard: 1 });
+  await until("a split", async () => {
+    return JSON.parse(await send(node, "GET /v1/shards")).shards.length === 3;
+  });
 }
 
 async function changeAged({ page, node }: Visit): Promise<void> {
@@ -141,7 +145,9 @@ async function changeAged({ page, node }: Visit): Promise<void> {
 async function actOnce({ page, node }: Visit): Promise<void> {
   const twice = async (name: string) => {
     await button(page, name).click({ trial: true });
-    const { x, y } = (await button(page, name).boundingBox())!;
+    const box = await button(page, name).boundingBox();
+    ok(box !== null);
+    const { x, y } = box;
     await page.mouse.click(x + 8, y + 8);
     await page.waitForTimeout(150);
     await page.mouse.click(x + 8, y + 8);

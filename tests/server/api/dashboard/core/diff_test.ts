@@ -29,9 +29,9 @@ function commonLength(before: string[], after: string[]): number {
   return row[after.length];
 }
 
-Deno.test("compareLines() marks as few lines as possible", () => {
+Deno.test("compareLines() marks as few lines as possible", async () => {
   const lines = fc.array(fc.constantFrom("a", "b", "c", "d", "e", ""), { maxLength: 15 });
-  fc.assert(
+  await fc.assert(
     fc.property(lines, lines, (before, after) => {
       const fewest = before.length + after.length - 2 * commonLength(before, after);
       equal(changeCount(before, after), fewest);

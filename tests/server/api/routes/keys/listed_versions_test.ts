@@ -10,6 +10,7 @@ import { lastVersionOf } from "../../../../../server/api/routes/keys/listed_vers
 import type { Database } from "../../../../../server/node/mod.ts";
 import { readHistory } from "../../../../../sharding/shard/reads/history.ts";
 import { SystemClock } from "../../../../../storage/env/mod.ts";
+import { until } from "../../../../cluster/cluster_life.ts";
 import * as fc from "../../../../support/fast_check.ts";
 import { harness, problem, put } from "../../../../support/server/harness.ts";
 import { spawnServe } from "../../../../support/server_process.ts";
@@ -124,14 +125,20 @@ Deno.test("a node restores and reads listed versions from before the retention, 
     const erased = await db.set("k/saved", "secret");
     const keys = ["k/saved", "k/deleted", "k/current"];
     const versions = await Promise.all(keys.map((key) => db.set(key, "right", { ttl: "1h" })));
-    const { expiresAt } = (await db.getEntry("k/saved"))!;
+    const expiresAt = (await db.getEntry("k/saved"))?.expiresAt;
     const last = await db.set("k/last", 1);
     await retain("0s");
-    while ((await call("GET", `/v1/kv?prefix=k/&at=${last}`)).status !== 410) await db.add("tick");
+    await until("aged data", async () => {
+      await db.add("tick");
+      return (await call("GET", `/v1/kv?prefix=k/&at=${last}`)).status === 410;
+    });
     await retain("1h");
     await db.set("k/saved", "wrong");
     await db.delete("k/deleted");
-    equal((await call("POST", "/v1/admin/vacuum", {})).status < 300, true);
+    const { id } = JSON.parse((await call("POST", "/v1/admin/vacuum", {})).text);
+    await until("a vacuum", async () => {
+      return JSON.parse((await call("GET", `/v1/admin/jobs/${id}`)).text).state === "done";
+    });
 
     await rejects(db.revert("k/saved", erased), { code: "gone" });
     await rejects(db.get("k/saved", { at: erased }), { code: "gone" });
