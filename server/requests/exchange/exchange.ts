@@ -188,7 +188,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   pinnedVersion: number | undefined;
   /** Set while the proxy looks for a node to serve it, or waits for that. */
   isForwarding = false;
-  /** Set while another node has it. */
+  /** Set while another node has it, and once that has answered. */
   isAtOtherNode = false;
 
   readonly #host: ExchangeHost;

@@ -166,7 +166,6 @@ export class PassedRequests {
     const unwatch = options.signal === undefined
       ? this.#cancelOnDisconnect(nodeId, id, request)
       : this.#cancelOnAbort(nodeId, id, options.signal);
-    exchange.isAtOtherNode = true;
     try {
       const deadlineMs = clock.monotonicMs() + leftMs + graceMs;
       const answer = await this.#peers.call(nodeId, kind, message, { deadlineMs });
@@ -176,7 +175,6 @@ export class PassedRequests {
       if (this.#peers.isConnected(nodeId)) this.#cancel(nodeId, id);
       throw error;
     } finally {
-      exchange.isAtOtherNode = false;
       unwatch();
       if (bodyId !== 0) this.#bodies.end(bodyId);
     }

@@ -179,9 +179,11 @@ export class Proxy {
     const member = cluster.members().find((other) => other.name === name);
     if (member === undefined || !peers.isConnected(member.nodeId)) return undefined;
     this.#counts.forwardedCount++;
+    exchange.isAtOtherNode = true;
     try {
       return await requests.send(member.nodeId, exchange);
     } catch (error) {
+      exchange.isAtOtherNode = false;
       this.#counts.failedCount++;
       throw new RequestError(
         "no_leader",
@@ -256,6 +258,7 @@ export class Proxy {
     const onEnd = this.#nodes.begin(node);
     const sentAtMs = clock.monotonicMs();
     const options = { body, name, isInDoubt, signal, onEnd };
+    exchange.isAtOtherNode = true;
     const answering = requests.send(node.nodeId, exchange, options);
     try {
       const isReplaceable = leader !== undefined && shard === undefined && effect !== "once";
@@ -276,6 +279,7 @@ export class Proxy {
       }
       throw new ShardError("no_leader", "it is temporarily unavailable");
     } catch (error) {
+      exchange.isAtOtherNode = false;
       onEnd();
       passed.isInDoubt ||= effect !== "read" && isUncertain(error);
       // Nobody reads an answer that comes too late.

@@ -5,7 +5,7 @@
  */
 import { RequestError } from "../../formats/errors.ts";
 import type { AppContext } from "../context/context.ts";
-import { NodeQuestion } from "../context/node_question.ts";
+import { askMembers, NodeQuestion } from "../context/node_question.ts";
 import type {
   RunningAnswer,
   RunningFilter,
@@ -51,6 +51,8 @@ interface Answer extends RunningAnswer {
   readonly isPartial: boolean;
 }
 
+/** On the wire between nodes: never changed. */
+const kind = "running";
 /** Long enough for a saturated node, which may itself wait for a worker. */
 const askMsMax = 2_500;
 const cancelledShownCountMax = 100;
@@ -67,7 +69,7 @@ export class ClusterRequests {
   constructor(host: ClusterRequestsHost) {
     this.#host = host;
     this.#question = new NodeQuestion(host.context, {
-      kind: "running",
+      kind,
       answer: (question) => this.#answerOnce(question),
     });
     this.#cursors = new NodeQuestion(host.context, {
@@ -85,7 +87,7 @@ export class ClusterRequests {
     deadlineMs: number,
   ): Promise<RunningList> {
     const question = { filter, limit, node };
-    return this.#merge(await this.#question.ask(question, this.#soon(deadlineMs)), question);
+    return this.#merge(await this.#ask(question, deadlineMs), question);
   }
 
   /**
@@ -104,11 +106,21 @@ export class ClusterRequests {
       throw new RequestError("idempotency_mismatch", message);
     }
     const question = { filter, limit: cancelledShownCountMax, cancels: true, name };
-    const answers = await this.#question.ask(question, this.#soon(deadlineMs));
+    const answers = await this.#ask(question, deadlineMs);
     const cursors = new Set(answers.values().flatMap(({ cursors }) => cursors));
     // Even after the deadline: the pins are gone, and their lists must not take new ones.
     if (cursors.size > 0) await this.#cursors.ask([...cursors], this.#soon(Infinity));
     return this.#merge(answers, question);
+  }
+
+  /** This node answers first, so that a silent member does not delay a cancellation here. */
+  async #ask(question: Question, deadlineMs: number): Promise<ReadonlyMap<string, Answer>> {
+    const { context } = this.#host;
+    const [own, others] = await Promise.all([
+      this.#answerOnce(question),
+      askMembers<Answer>(context, { kind, question, deadlineMs: this.#soon(deadlineMs) }),
+    ]);
+    return new Map([[context.config.nodeName, own], ...others]);
   }
 
   #soon(deadlineMs: number): number {

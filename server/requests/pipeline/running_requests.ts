@@ -113,6 +113,8 @@ export class RunningRequests {
     if (cancels !== true) return { requests, count: selected.length, cursors: [] };
     const cursors = selected.flatMap(({ activity }) => cursorOf(activity) ?? []);
     this.#cancel(selected);
+    // The other threads hear of these only once all nodes have answered.
+    if (cursors.length > 0) this.cancelCursors(cursors);
     return { requests, count: selected.length, cursors };
   }
 

@@ -5,7 +5,7 @@
  */
 import type { RouteDescription } from "../../../server/requests/exchange/route.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { escaped, rootToken } from "../../conformance/caller.ts";
+import { escaped, rootToken, until } from "../../conformance/caller.ts";
 import { Nodes } from "../../conformance/nodes.ts";
 import { heldByRunningNode } from "../../support/held_resources.ts";
 import { untilReleased } from "../../support/leak_check.ts";
@@ -14,7 +14,7 @@ import { textKey } from "../api/kv_connect/kv_client.ts";
 import { cancelMethods, cancelPoints, sendAndCancel } from "./cancelling_client.ts";
 import { type PlantedNode, plantedNode, plantLease, writeKeys } from "./planted_node.ts";
 import { etcdLeaseId } from "./protobuf_requests.ts";
-import { requestsOf } from "./requests.ts";
+import { isEndless, requestsOf } from "./requests.ts";
 import { Vocabulary } from "./vocabulary.ts";
 
 const setups: Readonly<Record<string, Record<string, string>>> = {
@@ -42,6 +42,7 @@ for (const [setup, flags] of Object.entries(setups)) {
       if (isChanged && route.workload !== undefined) await writeLargeValues(planted);
       isChanged = route.traits.retry !== "always";
       await cancelRequests(planted, { route, words });
+      if (mayStayOpen(route)) await cancelAsOperator(planted, { route, words });
     }
   });
 }
@@ -87,6 +88,40 @@ async function cancelRequests(
     for (const client of clients) connections.use(client);
   }
   await untilReleased(() => heldBy(planted).map((held) => `${held} after ${route.operation}`));
+}
+
+function mayStayOpen(route: RouteDescription): boolean {
+  return isEndless(route) || route.traits.isLongPoll || route.operation === "listKeys";
+}
+
+/** The clients stay connected, and read nothing. */
+async function cancelAsOperator(
+  planted: PlantedNode,
+  { route, words }: { route: RouteDescription; words: Vocabulary },
+): Promise<void> {
+  const { root, etcdUrl } = planted;
+  using http1 = Deno.createHttpClient({ http2: false });
+  using http2 = Deno.createHttpClient({ http1: false });
+  const responses: (Response | undefined)[] = [];
+  const requests = requestsOf(route, words).slice(0, 8);
+  for (const { port, method, target, body, headers: given } of requests) {
+    const headers = { ...given, authorization: `Bearer ${rootToken}` };
+    const client = port === "grpc" ? http2 : http1;
+    fetch((port === "api" ? root.url : etcdUrl) + target, { method, headers, body, client })
+      .catch(() => undefined).then((response) => responses.push(response));
+  }
+  await until(async () => {
+    const isLast = responses.length === requests.length;
+    const body = { address: "127.0.0.1" };
+    const { count } = await root.http("POST /v1/admin/running/cancel", { body });
+    return isLast && count === 0;
+  });
+  // The runtime keeps what it has taken for a connection until the client reads or leaves.
+  const isOwn = (held: string): boolean => !held.includes("http2_responses");
+  await untilReleased(() =>
+    heldBy(planted).filter(isOwn).map((held) => `${held} after ${route.operation} was cancelled`)
+  );
+  await Promise.allSettled(responses.map((response) => response?.body?.cancel()));
 }
 
 function heldBy({ node, server }: PlantedNode): string[] {

@@ -12,7 +12,14 @@ import { Nodes } from "../../conformance/nodes.ts";
 import { isLongRun, isSweep, testSeed } from "../../support/share.ts";
 import { grant } from "../requests/access/made_tokens.ts";
 import { areasIn } from "./markers.ts";
-import { heatKeys, type PlantedNode, plantedNode, plantLease, writeKeys } from "./planted_node.ts";
+import {
+  heatKeys,
+  type PlantedNode,
+  plantedNode,
+  plantLease,
+  plantRunning,
+  writeKeys,
+} from "./planted_node.ts";
 import { etcdLeaseId } from "./protobuf_requests.ts";
 import { isEndless, requestsOf } from "./requests.ts";
 import { type GeneratedRequest, Vocabulary } from "./vocabulary.ts";
@@ -75,6 +82,7 @@ async function visitRoutes(planted: PlantedNode, rights: Rights): Promise<void> 
     const mustReveal = hasRights && revealing.includes(operation) && !path.startsWith("/v2/") &&
       (operation !== "listConflicts" || known.conflicts.length > 0);
     if (operation === "getHot") await heatKeys(root);
+    if (operation === "listRunning") await plantRunning(root);
     const visit = new Visit(planted, { authorization, rights });
     const isDone = (): boolean => !mustReveal || visit.hasOwnData || visit.faults.length > 0;
     try {

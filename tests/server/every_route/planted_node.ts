@@ -113,6 +113,12 @@ export async function heatKeys(root: Caller): Promise<void> {
   });
 }
 
+/** Leaves a cursor open whose shape has the marker of an area that no limited token may read. */
+export async function plantRunning(root: Caller): Promise<void> {
+  await root.http(`GET /v1/kv?prefix=db/c/&where=${markerOf("c")}=1&limit=1`);
+  ok(areasIn(JSON.stringify(await root.http("GET /v1/running"))).includes("c"));
+}
+
 /** Grants a lease with a key in an area, and returns its ID. */
 export async function plantLease(
   owner: Caller,

@@ -83,6 +83,7 @@ export function failedOutcome({ notes }: ClusterStage, error: unknown): "refused
   // A cursor reports a vacuumed version with its own code, for example after moving to another node.
   const isVacuumed = problem?.code === "version_vacuumed" || problem?.code === "cursor_expired";
   if (code === "unavailable" || code === "conflict" || isVacuumed) return "refused";
+  if (code === "cancelled" && notes.hasCancellations === true) return "refused";
   if (code !== "unknown" && problem?.code !== "storage_failed") {
     notes.wrongs.push(`A call fails with ${JSON.stringify(problem)}: ${(error as Error).stack}`);
   }

@@ -23,6 +23,8 @@ export interface ClusterNotes {
   readonly perhapsAdded: Set<string>;
   counted: number;
   perhapsCounted: number;
+  /** Set if an operator cancels requests in this run. */
+  hasCancellations?: boolean;
   /** Answers that no client should get. */
   readonly wrongs: string[];
   readonly outcomes: Map<string, number>;

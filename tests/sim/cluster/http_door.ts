@@ -43,6 +43,9 @@ export type HttpDoor = (request: Request) => Response | Promise<Response>;
 /** The memory pools of each node that has an application. */
 export const poolsOfNodes: WeakMap<Node, RequestServer["memory"]> = new WeakMap();
 
+/** The running requests of the cluster, as each node with an application reaches them. */
+export const runningOfNodes: WeakMap<Node, RequestServer["allRunning"]> = new WeakMap();
+
 /** Builds the application over an open node. */
 export function openDoor(
   { node, nodeName, readPolicy, tokens = [], followTokens, memoryLimitBytes = Infinity, ...parts }:
@@ -95,6 +98,7 @@ export function openDoor(
     ),
   });
   poolsOfNodes.set(node, server.memory);
+  runningOfNodes.set(node, server.allRunning);
   followTokens?.((renewed) => server.authenticator.renew(renewed));
   const app = buildApp(server.context, server);
   return withEtcdPort(server, (request) => app.fetch(request));

@@ -5,6 +5,7 @@
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { connect } from "../../../../../client/mod.ts";
+import { listLines } from "../../../../../server/cli/support/list_stream.ts";
 import { Caller, errorOf, type Json, until } from "../../../../conformance/caller.ts";
 import { Nodes, type TestNode } from "../../../../conformance/nodes.ts";
 import { freePorts } from "../../../../support/free_ports.ts";
@@ -104,6 +105,31 @@ const cases: Readonly<Record<string, (scene: Scene) => Promise<void>>> = {
       const { code, status, retryable } = JSON.parse(lines[lines.length - 1]);
       deepEqual([code, status, retryable], ["cancelled", 499, false]);
     }
+  },
+
+  async "the CLI does not resume a cancelled list"(scene) {
+    let cancelling: Promise<unknown> | undefined;
+    const paths: string[] = [];
+    const lines = listLines({
+      urlCount: 3,
+      open(path) {
+        paths.push(path);
+        return scene.fetch(path, { headers: { accept: "application/x-ndjson" } });
+      },
+      failOver() {},
+    }, "/v1/kv?prefix=app/big/");
+    await rejects(async () => {
+      for await (const _line of lines) await (cancelling ??= scene.cancel({ kind: "stream" }));
+    }, cancelled);
+    equal(paths.length, 1);
+  },
+
+  async "the client does not continue a list whose cursor was cancelled"(scene) {
+    await using db = connect([scene.node.root.url, scene.operator.url], { token: scene.secret });
+    const range = { prefix: "app/big/" };
+    const { cursor } = await db.page(range, { limit: 1, keysOnly: true });
+    await scene.cancel({ kind: "cursor" });
+    await rejects(db.page(range, { cursor, limit: 1, keysOnly: true }), cancelled);
   },
 
   async "an unread page is broken off"(scene) {
