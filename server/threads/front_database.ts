@@ -260,7 +260,11 @@ export class FrontDatabase implements WorkerDatabase {
     request: RangeRequest<Name>,
     options: Options<"read">,
   ): Promise<RangeResult<Name>> {
-    return this.#call(this.#first, "read", [name, request], options) as Promise<RangeResult<Name>>;
+    return this.#withSteps(
+      options,
+      (asked) =>
+        this.#call(this.#first, "read", [name, request], asked) as Promise<RangeResult<Name>>,
+    );
   }
 
   run(command: Command, options: Options<"run">): Promise<CommandResult> {

@@ -65,7 +65,13 @@ export function meteredReads(request: RequestView): RangeReads {
       usage.scanned(found.examinedCount, found.examinedBytes);
       return found;
     },
-    read: (name, asked, options) => database.read(name, asked, options),
+    read(name, asked, options) {
+      const onStep = (sizeBytes: number): void => {
+        request.checkInterrupted();
+        options.onStep?.(sizeBytes);
+      };
+      return database.read(name, asked, { ...options, onStep });
+    },
     watch: (asked) => database.watch(asked),
   };
 }

@@ -17,13 +17,11 @@ import { Exchange } from "../exchange/exchange.ts";
 import type { Timeouts } from "../exchange/timeouts.ts";
 import {
   kindOf,
-  pinOf,
   type Running,
   type RunningKind,
   type RunningView,
   tokenNameOf,
   viewOf,
-  type WatchPins,
 } from "./running_view.ts";
 
 /** Selects the work that meets all its conditions. */
@@ -36,7 +34,6 @@ export interface RunningFilter {
   readonly address?: string;
   readonly kind?: RunningKind;
   readonly ageMsMin?: number;
-  readonly isPinned?: boolean;
 }
 
 /** A question to a thread, as plain data. */
@@ -104,7 +101,7 @@ export class RunningRequests {
   answer({ filter, limit, cancels, watchPins: pins }: RunningQuestion): RunningAnswer {
     const nowMs = this.#host.context.clock.monotonicMs();
     const watchPins = new Map(pins);
-    const selected = this.#all().filter((one) => matches(one, filter, { nowMs, watchPins }))
+    const selected = this.#all().filter((one) => matches(one, filter, nowMs))
       .sort((left, right) => left.activity.startedAtMs - right.activity.startedAtMs);
     const requests = selected.slice(0, limit).map((one) => {
       const id = one.activity.runningId ??= this.#host.nextRequestId();
@@ -172,8 +169,8 @@ export class RunningRequests {
 
 function matches(
   running: Running,
-  { id, token, callerId, address, kind, ageMsMin = 0, isPinned }: RunningFilter,
-  { nowMs, watchPins }: { readonly nowMs: number; readonly watchPins: WatchPins },
+  { id, token, callerId, address, kind, ageMsMin = 0 }: RunningFilter,
+  nowMs: number,
 ): boolean {
   const { activity, activity: { caller } } = running;
   return (id === undefined || id === activity.runningId) &&
@@ -181,7 +178,6 @@ function matches(
     (token === undefined || token === caller.id || token === tokenNameOf(activity)) &&
     (kind === undefined || kind === kindOf(running)) &&
     nowMs - activity.startedAtMs >= ageMsMin &&
-    (isPinned !== true || pinOf(running, watchPins) !== undefined) &&
     (address === undefined || address === activity.clientAddress());
 }
 

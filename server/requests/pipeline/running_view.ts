@@ -58,14 +58,6 @@ export function kindOf({ activity, works, isInFlight }: Running): RunningKind {
   return lockPreference.test(activity.header("prefer") ?? "") ? "lock" : "watch";
 }
 
-/** Returns the version that an activity keeps from being vacuumed, if any. */
-export function pinOf(running: Running, watchPins: WatchPins): number | undefined {
-  const { activity } = running;
-  if (activity instanceof CursorActivity) return activity.facts.version;
-  const isLagging = kindOf(running) === "watch" && waitsForClient(running);
-  return isLagging ? watchPins.get(activity.owner) : activity.pinnedVersion;
-}
-
 /** Returns the name of the token of an activity; empty without one. */
 export function tokenNameOf({ caller }: Activity): string {
   return caller.made?.name ?? caller.id;
@@ -92,6 +84,14 @@ export function viewOf(
     pinnedVersion: pin === undefined ? null : timeText(pin),
     ...activity instanceof CursorActivity ? cursorView(activity) : requestView(activity, running),
   };
+}
+
+/** Returns the version that an activity keeps from being vacuumed, if any. */
+function pinOf(running: Running, watchPins: WatchPins): number | undefined {
+  const { activity } = running;
+  if (activity instanceof CursorActivity) return activity.facts.version;
+  const isLagging = kindOf(running) === "watch" && waitsForClient(running);
+  return isLagging ? watchPins.get(activity.owner) : activity.pinnedVersion;
 }
 
 function cursorView({ operation, facts: { shape } }: CursorActivity) {

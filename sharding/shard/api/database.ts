@@ -171,7 +171,7 @@ export type RangeRequest<Name extends RangeReadName> = RangeReadTypes[Name]["req
 export type RangeResult<Name extends RangeReadName> = RangeReadTypes[Name]["result"];
 
 /** Options of a range read. */
-export type RangeReadOptions = Pick<ReadOptions, "deadlineMs" | "freshness" | "at">;
+export type RangeReadOptions = Pick<ReadOptions, "deadlineMs" | "freshness" | "at" | "onStep">;
 
 /** Options of a write. */
 export interface WriteOptions {

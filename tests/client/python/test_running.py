@@ -33,12 +33,12 @@ class Cancellations(NodeTest):
 
     def test_a_lock_waiter_leaves_the_queue(self):
         def wait():
-            with self.connect().lock("a", prefix="cancelledlock/"):
+            with self.connect().lock("cancelled"):
                 self.fail("It has the lock")
 
-        with ThreadPoolExecutor() as pool, self.db.lock("a", prefix="cancelledlock/"):
+        with ThreadPoolExecutor() as pool, self.db.lock("cancelled"):
             waiting = pool.submit(wait)
-            cancel("lock", "cancelledlock/")
+            cancel("lock", "lock/")
             self.assertIsInstance(waiting.exception(), RequestCancelledError)
-            keys = [entry.key for entry in self.db.list("cancelledlock/")]
-            self.assertEqual(keys, ["cancelledlock/a"])
+            keys = [entry.key for entry in self.db.list("lock/cancelled")]
+            self.assertEqual(keys, ["lock/cancelled"])

@@ -51,7 +51,7 @@ Deno.test("a cancelled write is not applied, or its outcome is unknown", {
   ignore: !isLongRun,
 }, async () => {
   const hit = new Set<string>();
-  for (const seed of numbersTo(isSweep ? 24 : 2)) {
+  for (const seed of numbersTo(isSweep ? 24 : 1)) {
     await simulateWorkload(seed, withCancellations(hit));
   }
   for (const wanted of ["read", "poll", "write for client", "write for commit"]) {

@@ -1,6 +1,7 @@
 import { deepEqual, doesNotMatch, equal, ok } from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
 import { canonicalAddress } from "../../../../server/formats/addresses.ts";
+import { cursorLeaseMs } from "../../../../server/formats/limits.ts";
 import { ShardError } from "../../../../server/node/mod.ts";
 import type { Json } from "../../../conformance/caller.ts";
 import { type Harness, harness, problem, put } from "../../../support/server/harness.ts";
@@ -190,6 +191,37 @@ Deno.test("a cancelled cursor is refused only for its own token", async () => {
   // The same cursor, and so the same lease ID.
   equal((await page(`cursor=${cursor}`, other)).entries[0].key, "a/2");
   await cancel(h, { token: "other" });
+});
+
+Deno.test("a cancelled cursor leaves its pin to another token's list that relies on it", async () => {
+  const h = harness({ tokens, cursorCountMax: 1 });
+  const hold = h.database.hold.bind(h.database);
+  // Without a common lease, a list borrows that of another.
+  h.database.hold = (holder, options) => {
+    if (holder.owner === "all") throw new ShardError("version_vacuumed", "Planned failure");
+    return hold(holder, options);
+  };
+  for (const key of ["1", "2"]) {
+    await h.send("PUT", `/v1/kv/a/${key}`, { body: "1", headers: root });
+  }
+  const [one, other] = await Promise.all(
+    ["one", "other"].map((name) => grant(h.cluster, { name }, { "a/": "read" })),
+  );
+  // The first list of each token gets a lease, and the third borrows the only one that covers it.
+  for (
+    const [headers, range] of [
+      [one, "prefix=a/"],
+      [other, "start=a/0&end=a/9"],
+      [other, "prefix=a/"],
+    ] as const
+  ) {
+    equal((await h.send("GET", `/v1/kv?${range}&limit=1`, { headers })).status, 200);
+  }
+  equal((await cancel(h, { token: "one" })).count, 1);
+  deepEqual((await listed(h, () => true)).map(({ token }) => token), ["other"]);
+  equal(h.database.holds.size, 2);
+  h.clock.advance(2 * cursorLeaseMs);
+  equal(h.database.holds.size, 0);
 });
 
 Deno.test("a cancellation is audited with its selector and count, and no secret", async () => {
