@@ -150,9 +150,10 @@ export const intendedDifferences: readonly Intended[] = [
     hides: /\.warnings\.(mistyped_queue|sql_condition)$|^list(Partitions|Policies)\..*\.keep$/,
   },
   {
-    reason: "0.7.0 reports the retention of a key in its history",
+    reason:
+      "0.7.0 reports the retention of a key in its history, which may then be long enough to compress",
     setups: /previous/,
-    hides: /^getHistory\.body\.retentionMs$/,
+    hides: /^getHistory\.(body\.retentionMs|headers\.(content-encoding|vary))$/,
   },
   {
     reason: "0.7.0 warns of an operand whose type fits no value",
