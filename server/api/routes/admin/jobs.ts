@@ -10,7 +10,8 @@
  *     Each check of a link is a job of its own, because it must cover the writes before its request.
  *  2. A node remembers its last `jobCountMax` jobs, and all that run.
  *  3. An id never names two jobs, even after a restart.
- *  4. A request that is repeated with its `Idempotency-Key` gets the same job, even if that has ended.
+ *  4. A request that is repeated with its `Idempotency-Key` within `requestMs` gets the same job, even if that has
+ *     ended.
  *
  * @module
  */
@@ -70,6 +71,8 @@ const dependencies: Readonly<Partial<Record<JobKind, readonly JobName[]>>> = {
 
 const jobCountMax = 100;
 const requestCountMax = 1_000;
+/** As for a write. A schedule that always sends the same key must still get a new job each time. */
+const requestMs = 600_000;
 /** Time for the lists of other nodes. */
 const askMsMax = 250;
 const pathPrefix = "/v1/admin/jobs/";
@@ -106,8 +109,8 @@ export class Jobs {
   readonly #jobs = new Map<string, Job>();
   /** The work of the running jobs, by ID. */
   readonly #running = new Map<string, Work>();
-  /** The IDs of the jobs that the last requests with an `Idempotency-Key` got. */
-  readonly #requested = new Map<string, string>();
+  /** The jobs that recent requests with an `Idempotency-Key` got, oldest first. */
+  readonly #requested = new Map<string, { readonly id: string; readonly endMs: number }>();
   readonly #lists: NodeQuestion<null, readonly Job[]>;
   /** Starts at the time in seconds: a node does not start a job every second. */
   #nextNumber: number;
@@ -151,15 +154,25 @@ export class Jobs {
       .find((job) => job.state === "running" && workOf(job) === workOf(work));
     const key = exchange.header("idempotency-key");
     const request = JSON.stringify([exchange.caller.id, key, work.kind, work.parameters]);
-    const job = this.#jobs.get(this.#requested.get(request) ?? "") ??
+    const nowMs = this.#context.clock.monotonicMs();
+    this.#forgetRequests(nowMs);
+    const earlier = this.#jobs.get(this.#requested.get(request)?.id ?? "");
+    const job = earlier ??
       (running === undefined || work.kind === "linkCheck" ? this.#start(work) : running);
-    if (key !== null && this.#requested.set(request, job.id).size > requestCountMax) {
-      const [oldest] = this.#requested.keys();
-      this.#requested.delete(oldest);
+    if (key !== null && earlier === undefined) {
+      this.#requested.delete(request);
+      this.#requested.set(request, { id: job.id, endMs: nowMs + requestMs });
     }
     const response = exchange.answerObject(job, 202);
     response.headers.append("location", pathPrefix + job.id);
     return response;
+  }
+
+  #forgetRequests(nowMs: number): void {
+    for (const [request, { endMs }] of this.#requested) {
+      if (endMs > nowMs && this.#requested.size <= requestCountMax) return;
+      this.#requested.delete(request);
+    }
   }
 
   #withWaiting(job: Job): Job {

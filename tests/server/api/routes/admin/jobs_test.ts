@@ -22,6 +22,18 @@ Deno.test("a request that is repeated with its idempotency key starts no second 
   deepEqual([(await start("two")).id, runCount], [idOf(2), 2]);
 });
 
+Deno.test("an idempotency key starts a new job ten minutes after its first use", async () => {
+  let runCount = 0;
+  const h = harness({}, idleNode({ check: () => Promise.resolve({ runCount: ++runCount }) }));
+  const ids = [];
+  for (const pauseMs of [0, 599_000, 2_000, 599_000, 86_400_000]) {
+    h.clock.advance(pauseMs);
+    const headers = { "idempotency-key": "nightly" };
+    ids.push((await (await h.send("POST", "/v1/admin/check", { headers })).json()).id);
+  }
+  deepEqual([ids, runCount], [[1, 1, 2, 2, 3].map(idOf), 3]);
+});
+
 Deno.test("a check is a job that can be followed to its end", async () => {
   const work = Promise.withResolvers<object>();
   const check: NodeView["check"] = (onProgress) => {
