@@ -155,7 +155,7 @@ export const queueJobRoutes = [
       const prefix = prefixInPath(exchange, { ending: "/purge" });
       const request = identityOf(exchange, () => ({
         scope: ["POST", "/v1/queues/{queue}/purge", prefix],
-        content: [state, String(limit), String(before)],
+        content: [exchange.query],
       }));
       const purged = await purge(storeOf(exchange), prefix, { state, limit, before, request })
         .catch(explainOutage(exchange, prefix));
@@ -206,7 +206,7 @@ export function redriveRoute(counts: QueueCounts) {
       const prefix = prefixInPath(exchange, { ending: "/redrive" });
       const request = identityOf(exchange, () => ({
         scope: ["POST", "/v1/queues/{queue}/redrive", prefix],
-        content: [String(limit), String(before), ...id === undefined ? [] : [id]],
+        content: [exchange.query],
       }));
       const moved = await redrive(storeOf(exchange), prefix, { limit, id, before, request, counts })
         .catch(explainOutage(exchange, prefix));

@@ -91,6 +91,15 @@ for (const [action, field] of [["redrive", "redriven"], ["purge", "purged"]]) {
     equal((await h.send("POST", `/v1/queues/jobs/${action}?limit=1`, { headers })).status, 422);
   });
 
+  Deno.test(`a ${action} whose before is an age can be retried`, async () => {
+    const h = harness();
+    await bury(h, "abc");
+    h.clock.advance(120_000);
+    const first = await send(h, "limit=1&before=1m", "key");
+    h.clock.advance(1_000);
+    deepEqual([await send(h, "limit=1&before=1m", "key"), (await depth(h))[3]], [first, 2]);
+  });
+
   Deno.test(`concurrent attempts of a ${action} share its limit`, async () => {
     const h = harness();
     await bury(h, "abc");
