@@ -207,10 +207,11 @@ export const historyRoutes = tagged("Keys", [
         return revert(exchange, { key, version, condition, request }, choices);
       };
       // Under a very short retention, VACUUM can overtake the command although the value is still listed. That
-      // failure is remembered for the Idempotency-Key, so the second attempt has its own identity.
+      // failure is remembered for the Idempotency-Key, so the second attempt has its own identity. A failed read is
+      // not remembered, and keeps the identity: a retry might get past that read, and would then commit again.
       const committed = await attempt(pathPrefix).catch((error) => {
         if (error?.code !== "version_vacuumed") throw error;
-        return attempt(`${pathPrefix}again/`);
+        return attempt(error instanceof ShardError ? pathPrefix : `${pathPrefix}again/`);
       });
       return answerWritten(exchange, committed);
     },

@@ -165,3 +165,27 @@ Deno.test("memory() restores and reads a listed version whose commit it has forg
   await db.revert("a", at);
   equal(await db.get("a"), "right");
 });
+
+Deno.test("a revert whose read VACUUM overtakes is not applied again by a retry", async () => {
+  const h = harness();
+  const revertTo = await put(h, "a", "one");
+  const get = h.database.get.bind(h.database);
+  h.database.get = async (key, options) => {
+    h.database.get = get;
+    await put(h, "other", "x");
+    h.database.watermark = h.database.lastVersion;
+    return await get(key, options);
+  };
+  await put(h, "other", "y");
+  const revert = async () => {
+    const response = await h.send("POST", "/v1/history/a", {
+      headers: { "content-type": "application/json", "idempotency-key": "once" },
+      body: JSON.stringify({ revertTo, keepTtl: true }),
+    });
+    equal(response.status, 200);
+    return await response.json();
+  };
+  const first = await revert();
+  await put(h, "a", "two");
+  deepEqual([await revert(), await (await h.send("GET", "/v1/kv/a")).text()], [first, "two"]);
+});
