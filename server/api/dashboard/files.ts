@@ -12,6 +12,7 @@
  * - Templates have the tag `htm`, because `deno fmt` changes significant spaces under `html`.
  * - All API calls use `core/ask.js`. Pages poll while the tab is visible, because a watch per tab
  *   would use up the browser's six connections.
+ * - Every write is an `Action` or an `ActionForm` (`parts/action.js`), which alone can send one.
  * - Values render as text, never as markup. Edits are conditional on the version that the user saw.
  * - Unknown values show as "–", never 0. Colour indicates a problem, always together with a shape.
  * - The token stays in `sessionStorage`, because a cookie would reach every port of the host.

@@ -92,12 +92,6 @@ export async function perform(owner, work, question) {
   }, doubleClickMs);
 }
 
-/** Runs an action, and shows its failure or the text that it returns. */
-export async function attempt(say, action) {
-  const text = await action().catch(({ message }) => message);
-  if (text) say({ text });
-}
-
 /** Wraps the handler of a form, so that the browser does not load another page. */
 export const submitting = (handle) => (event) => {
   event.preventDefault();

@@ -99,10 +99,6 @@ function forRole(path) {
   return `${path}${path.includes("?") ? "&" : "?"}consistency=eventual`;
 }
 
-/** Sends a value as JSON. */
-export const post = (path, value, options) =>
-  ask(path, { method: "POST", body: JSON.stringify(value), ...options });
-
 /** Reads JSON. A number that JavaScript would round keeps its digits. */
 export function readJson(text) {
   const keepDigits = (_name, value, context) =>

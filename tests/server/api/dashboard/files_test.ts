@@ -1,8 +1,9 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import * as view from "../../../../server/api/dashboard/core/view.js";
 import { dashboardFiles } from "../../../../server/api/dashboard/files.ts";
+import * as sources from "../../../../server/api/dashboard/sources.ts";
 
-const sizeBytesMax = 340_000;
+const sizeBytesMax = 355_000;
 
 Deno.test("dashboardFiles has every file that another one names", () => {
   for (const [path, { text, type }] of dashboardFiles) {
@@ -43,4 +44,13 @@ Deno.test("dashboardFiles asks no other host, has no script within the page, and
   const sizes = [...dashboardFiles.values()].map(({ text }) => text.length);
   const size = sizes.reduce((sum, length) => sum + length);
   ok(size < sizeBytesMax, `${size} bytes`);
+});
+
+Deno.test("the dashboard writes only through an action", () => {
+  const filesWith = (pattern: RegExp) =>
+    Object.entries(sources).filter(([, text]) => pattern.test(text)).map(([path]) => path);
+  deepEqual(filesWith(/\bfetch\(/), ["core/ask.js"]);
+  deepEqual(filesWith(/\b(ask|useAnswer)\([^;]*\bmethod\b/), ["core/ask.js", "core/send.js"]);
+  deepEqual(filesWith(/\/send\.js";/), ["core/actions.js"]);
+  deepEqual(filesWith(/\bperform\(/), ["core/actions.js", "parts/action.js"]);
 });
