@@ -51,7 +51,6 @@ import {
 import type { Delivery } from "./request_memory.ts";
 import { RequestResources, type ResourcePools } from "./request_resources.ts";
 import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
-import type { RouteDescription } from "./route.ts";
 import type { Timeouts } from "./timeouts.ts";
 import type { RequestCounts } from "../../telemetry/request_counts.ts";
 import { RequestUsage } from "../../telemetry/request_usage.ts";
@@ -81,6 +80,13 @@ export interface Connection extends Delivery {
   readonly isHttp2?: boolean;
   /** Counts the buffers of a stream. Only the etcd port has it. */
   readonly memory?: Pick<MemoryAccount, "hold" | "heldBytes">;
+}
+
+/** The part of its route's declaration that a request knows. */
+export interface ServedRoute {
+  readonly operation: string;
+  readonly path: string;
+  readonly headers?: readonly string[];
 }
 
 /** Reads data that the request was authorized to read, and calls `warn` with what it finds. */
@@ -179,7 +185,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   trace: RequestTrace | undefined;
 
   /** Set by the pipeline. */
-  route: RouteDescription | undefined;
+  route: ServedRoute | undefined;
   isCancelled = false;
   runningId: string | undefined;
   /** Its index in `RunningRequests`, or -1. */

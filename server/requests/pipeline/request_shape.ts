@@ -7,7 +7,7 @@
  */
 import { ignoring, latin1Bytes } from "../../../storage/env/mod.ts";
 import type { Touched } from "../access/audit_notes.ts";
-import type { Exchange } from "../exchange/exchange.ts";
+import type { Exchange, ServedRoute } from "../exchange/exchange.ts";
 import type { RouteDescription } from "../exchange/route.ts";
 import { footprint, type KeyRange } from "../../node/mod.ts";
 import { patternOfKey, prefixOfRange } from "../../telemetry/key_patterns.ts";
@@ -31,7 +31,7 @@ const conditionStart =
   /^!?(?:"(?:[^"\\]|\\.)*"|[\w$@\u0080-\uffff./-])+(?:(!=|<=|>=|\^=|[=<>:])|$)/;
 const decoder = new TextDecoder();
 
-export function shapeOf(route: RouteDescription, exchange: Exchange): Shape {
+export function shapeOf(route: ServedRoute, exchange: Exchange): Shape {
   const { path, query, touched } = exchange;
   const open = route.path.indexOf("{");
   if (route.path.startsWith("{key}", open)) {

@@ -323,7 +323,7 @@ export abstract class RequestPipeline<Context extends WorkerContext>
   #listUntil(exchange: Exchange, ended: Promise<unknown>): void {
     exchange.clientAddress();
     this.running.add(exchange);
-    ended.then(() => this.running.remove(exchange));
+    ended.then(() => this.running.remove(exchange), this.context.onFatal);
   }
 
   /** True if a request was answered since `takeFigures`. */
