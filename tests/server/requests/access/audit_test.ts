@@ -97,6 +97,8 @@ Deno.test("Audit names the items that a take acknowledges, which needs the right
 
 Deno.test("Audit asks for the address of a write once, at its beginning, and not for that of a read", async () => {
   const audited = new Audited({ auditLevel: "writes" });
+  // The request statistics ask for the address of the requests that they sample.
+  audited.app.server.hotKeys.weightOf = () => 0;
   let askedCount = 0;
   const connection = {
     get remoteAddr() {
