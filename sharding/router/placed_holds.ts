@@ -35,6 +35,8 @@ export interface PlacedHoldsConfig {
   ): readonly (Pick<PlacedShard, "closedVersion" | "horizons" | "abandoned"> & {
     readonly site?: LinkedSite;
   })[];
+  /** Returns this node's replicas. Its own work, such as a backup or a check, pins versions directly in them. */
+  locals(): readonly Pick<ReplicaView, "holders" | "endHold">[];
   versionNow(): number;
   /** The shards that follow an archive. */
   readonly following: { readonly size: number };
@@ -56,6 +58,8 @@ export class PlacedHolds implements ReplicaView {
   };
   readonly #config: PlacedHoldsConfig;
   readonly #holds = new Map<number, { readonly holder: TreeHolder; end(): void }>();
+  /** The numbers under which the pins of local replicas are listed. */
+  readonly #localIds = new WeakMap<TreeHolder, number>();
   #lastId = 0;
   #heldVersion = Infinity;
 
@@ -103,7 +107,11 @@ export class PlacedHolds implements ReplicaView {
   }
 
   get holders(): readonly TreeHolder[] {
-    return [...this.#holds.values()].map(({ holder }) => holder)
+    const local = this.#config.locals().flatMap(({ holders }) => holders).map((holder) => ({
+      ...holder,
+      id: this.#localIds.getOrInsertComputed(holder, () => ++this.#lastId),
+    }));
+    return [...this.#holds.values().map(({ holder }) => holder), ...local]
       .sort((left, right) => left.version - right.version);
   }
 
@@ -167,7 +175,10 @@ export class PlacedHolds implements ReplicaView {
   endHold(id: number): boolean {
     const held = this.#holds.get(id);
     held?.end();
-    return held !== undefined;
+    return held !== undefined || this.#config.locals().some((replica) => {
+      const holder = replica.holders.find((one) => this.#localIds.get(one) === id);
+      return holder !== undefined && replica.endHold(holder.id);
+    });
   }
 
   /** The holders of the shards note it. */

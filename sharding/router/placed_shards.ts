@@ -107,7 +107,8 @@ export class PlacedShards {
     const following = new Set<PlacedShard>();
     this.#shardConfig = { ...config, holders, neighbours, following, all };
     const versionNow = () => Math.max(time.wallMicros(), neighbours.newestVersion);
-    this.holds = new PlacedHolds({ ...config, shardsOf, versionNow, following });
+    const locals = () => this.#locals.map(({ replica }) => replica);
+    this.holds = new PlacedHolds({ ...config, shardsOf, locals, versionNow, following });
     const shardOf = (key: string) => this.#shards[this.#map?.shardOf(key) ?? 0];
     this.reads = new PlacedReads({
       ...config,

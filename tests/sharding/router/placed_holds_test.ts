@@ -1,5 +1,7 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { PlacedHolds } from "../../../sharding/router/placed_holds.ts";
+import type { Replica } from "../../../sharding/shard/replica/replica.ts";
+import { DrivenReplica, SetClock } from "../../support/sharding/driven_replica.ts";
 import { noHorizons } from "../../../storage/mod.ts";
 import { Scheduler } from "../../sim/time/scheduler.ts";
 import { SimClock } from "../../sim/time/sim_clock.ts";
@@ -10,7 +12,7 @@ import { moveTo, place, restart, textOf, unplacedCluster } from "./placed_cluste
 const holder = { kind: "export", owner: "test" } as const;
 
 /** Of a shard with the versions 10 to 50, and one with 20 to 90. A range with a start is in the second. */
-function holdsOfTwo(): PlacedHolds {
+function holdsOfTwo(locals: readonly Replica[] = []): PlacedHolds {
   const shards = [[10, 50], [20, 90]].map(([userVersion, closedVersion]) => ({
     closedVersion,
     horizons: { ...noHorizons, userVersion },
@@ -18,6 +20,7 @@ function holdsOfTwo(): PlacedHolds {
   }));
   return new PlacedHolds({
     following: new Set(),
+    locals: () => locals,
     clock: new SimClock(new Scheduler()),
     retentionMicros: () => 0,
     archived: { archives: [] } as never,
@@ -33,6 +36,17 @@ async function age(cluster: ArchivedCluster): Promise<void> {
     await setAll(cluster, "new");
   }
 }
+
+Deno.test("PlacedHolds lists and ends the pins of local replicas too", () => {
+  const replicas = [1, 2].map(() => new DrivenReplica(new SetClock()).replica);
+  const holds = holdsOfTwo(replicas);
+  const pins = replicas.map((replica, at) => replica.hold({ kind: "backup", owner: `${at}` }));
+  holds.hold(holder);
+  equal(new Set(holds.holders.map(({ id }) => id)).size, 3);
+  ok(holds.endHold(holds.holders.find(({ owner }) => owner === "1")?.id ?? 0));
+  deepEqual(pins.map(({ isEnded }) => isEnded), [false, true]);
+  deepEqual(holds.holders.map(({ owner }) => owner).sort(), ["0", "test"]);
+});
 
 Deno.test("PlacedHolds.hold() takes only versions that all shards of its range can give", () => {
   const holds = holdsOfTwo();
