@@ -137,9 +137,10 @@ function FirstSteps({ overview }) {
 }
 
 /** Has the archiver list an archive once, when the page opens. By itself, it notices deleted objects only within an hour. */
-function ArchiveCheck({ target }) {
-  // The verdict and the Backups page report a failure, so the frame need not.
-  void useAnswer(`/v1/admin/backups?${queryOf({ target })}`, 0, { timeoutMs: 60_000 }).problem;
+function ArchiveCheck({ target, isAtRisk }) {
+  const listing = useAnswer(`/v1/admin/backups?${queryOf({ target })}`, 0, { timeoutMs: 60_000 });
+  // Reading the failure keeps the frame from repeating a problem that the page lists.
+  if (isAtRisk) void listing.problem;
   return null;
 }
 
@@ -152,7 +153,8 @@ export function Overview({ overview, who, isAdmin }) {
   return htm`
     ${
       isAdmin && !overview.standby &&
-      overview.archives.map(({ target }) => htm`<${ArchiveCheck} key=${target} target=${target} />`)
+      overview.archives.map(({ target }) => htm`<${ArchiveCheck} key=${target} target=${target}
+        isAtRisk=${["warning", "critical"].includes(overview.backupVerdict?.state)} />`)
     }
     <${Verdict} overview=${overview} />
     ${problems.length > 0 && htm`<${Todo} overview=${overview} />`}

@@ -47,8 +47,6 @@ const states: Readonly<Record<string, (site: Site, restart: Restart) => Promise<
   "a failed test restore": failedDrill,
 };
 
-const gateStates: readonly unknown[] = [backupsDeleted, gapInLog];
-
 /** Sets what runs after the node has been restarted. */
 type Restart = (after: (site: Site) => Promise<void>) => void;
 
@@ -61,7 +59,7 @@ for (const kind of ["directory", "S3"] as const) {
     async fn(test) {
       await using browser = await launchChromium();
       for (const [name, check] of Object.entries(states)) {
-        const ignore = !isSweep && !gateStates.includes(check);
+        const ignore = !isSweep && check !== backupsDeleted;
         await test.step({ name, ignore, fn: () => withSite(browser, { kind }, check) });
       }
     },
@@ -121,7 +119,7 @@ async function backupsDeleted(site: Site): Promise<void> {
 }
 
 async function recentLogDeleted(site: Site): Promise<void> {
-  await site.store.delete((await namesOf(site.store, /\/log\//)).at(-1)!);
+  await site.store.delete((await namesOf(site.store, /\/log\//)).slice(-1)[0]);
   await open(site, "backups");
   await agree(site, "threatened");
   await site.page.getByLabel("Gaps").getByText("cannot be restored").waitFor();
@@ -131,7 +129,7 @@ async function recentLogDeleted(site: Site): Promise<void> {
 
 async function gapInLog(site: Site): Promise<void> {
   const { page, run, store } = site;
-  const lost = (await namesOf(store, /\/log\//)).at(-2)!;
+  const [lost] = (await namesOf(store, /\/log\//)).slice(-2);
   await succeed(run, "backup full", "put k 6", "archive check");
   await store.delete(lost);
   await open(site, "backups");
@@ -145,7 +143,7 @@ async function gapInLog(site: Site): Promise<void> {
   const middle = (Date.parse(gap.from) + Date.parse(gap.to)) / 2;
   // The timeline grows meanwhile.
   await untilHolds(async () => {
-    const [start, end] = [from, (await statusOf(run)).window.spans.at(-1)!.to].map(Date.parse);
+    const [start, end] = [from, (await statusOf(run)).window.spans[1].to].map(Date.parse);
     await slider.fill(String(Math.round(100_000 * (middle - start) / (end - start))));
     match(await page.innerText("main"), /This time lies in a gap/);
   });
@@ -287,7 +285,9 @@ async function restoreAsOffered({ page, folder }: Site, time = ""): Promise<void
 
 async function corruptTables({ store }: Site): Promise<void> {
   for (const name of await namesOf(store, /\/backup\/.*sst$/)) {
-    await store.put(name, (await store.get(name))!.map((byte) => byte ^ 1));
+    const bytes = await store.get(name);
+    ok(bytes);
+    await store.put(name, bytes.map((byte) => byte ^ 1));
   }
 }
 
