@@ -1,4 +1,4 @@
-import { equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { isSweep } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import { untilHolds } from "./cluster_life.ts";
@@ -17,8 +17,8 @@ Deno.test({
         const json = async (path: string, init?: RequestInit) =>
           await (await other.ask(path, init)).json();
         await untilHolds(async () => {
-          const { shards = [] } = await json("/v1/shards");
-          ok(shards.some(({ leader }: { leader: string }) => leader === "n1.2"));
+          const { nodes = [] } = await json("/v1/overview");
+          deepEqual(nodes.map(({ threadCount }: { threadCount?: number }) => threadCount), [2, 2]);
           const { holders, missingNodes } = await json("/v1/admin/holders");
           ok(holders.length > 0);
           equal(missingNodes, undefined);
