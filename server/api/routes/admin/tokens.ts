@@ -156,8 +156,7 @@ export function tokenRoutes(authenticator: Authenticator) {
   const limitRoute = {
     ...common,
     path: `${path}/{id}/limit`,
-    // A token can exhaust its issuer's rate limit; the issuer must still restrain it.
-    traits: { ...traits.localAdmin, isRateLimited: false },
+    traits: traits.localAdmin,
     parameters: { id: "Token ID" },
     answer: tokenSchema,
     problems: [...problems, "not_found", "upgrading"],

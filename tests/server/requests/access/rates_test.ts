@@ -237,9 +237,12 @@ Deno.test("a changed limit binds the descendants, and only an issuer or root may
   const till = await admin("till", { tenant: "shop", makers: ["shop", "root"] });
   equal(await limit(h, "shop", 5), 200);
   deepEqual([await drain(h, till), await drain(h, shop), await drain(h, other)], [5, 0, Infinity]);
+  h.clock.advance(1_000);
   for (const by of [shop, till, other]) equal(await limit(h, "shop", undefined, by), 403);
   equal(await limit(h, "till", 2, other), 403);
-  equal(await limit(h, "till", 2, shop), 200, "although its own limit is exhausted");
+  equal(await limit(h, "till", 2, shop), 200);
+  await drain(h, shop);
+  equal(await limit(h, "till", 3, shop), 429, "each change is a commit, so it counts");
   h.clock.advance(1_000);
   equal(await drain(h, till), 2);
   equal(await limit(h, "till", 1_000, shop), 200);
