@@ -53,7 +53,9 @@ const kinds: readonly RunningRequest["kind"][] = [
 export function defineRunning(command: Command, io: CliIo): void {
   withExamples(command, ["running", "running --kind stream", "running cancel --by reports"]);
   const list = command.command("list", { isDefault: true })
-    .description("list them, oldest first; without admin on all keys, only your token's")
+    .description(
+      "list them, oldest first and idle watches last; without admin on all keys, only your token's",
+    )
     .option("--by <token-name>", "only those of the token with this name or id")
     .option("--address <ip>", "only those of this client address")
     .option("--node <name>", "only those on this node")
@@ -84,7 +86,7 @@ async function runList(io: CliIo, options: ListOptions): Promise<void> {
   if (count <= requests.length) return;
   const more = limit < limitMax ? "raise --limit, or " : "";
   await io.write(
-    `the oldest ${grouped(requests.length)} of ${grouped(count)} are shown; ` +
+    `the first ${grouped(requests.length)} of ${grouped(count)} are shown; ` +
       `${more}filter with --kind, --by, --address or --node\n`,
   );
 }
@@ -101,7 +103,7 @@ async function runCancel(io: CliIo, id: string | undefined, options: ClientOptio
   if (options.output === "json") return await printJson(io, answer);
   if (count === 0) return await io.write("nothing was cancelled: no running request matches\n");
   await printRequests(io, cancelled);
-  const cut = count > cancelled.length ? `; the oldest ${grouped(cancelled.length)} are shown` : "";
+  const cut = count > cancelled.length ? `; the first ${grouped(cancelled.length)} are shown` : "";
   await io.write(`cancelled ${counted(count, "request")}${cut}\n`);
   if (cancelled.some(({ isWrite }) => isWrite)) {
     await io.write("a write that has begun to commit may still be applied\n");

@@ -12,7 +12,7 @@ import type {
   RunningQuestion,
   RunningRequests,
 } from "./running_requests.ts";
-import type { RunningView } from "./running_view.ts";
+import { isIdle, type RunningView } from "./running_view.ts";
 
 /** The HTTP workers of a node. */
 export interface RunningWorkers {
@@ -26,7 +26,7 @@ export type RunningRequest = RunningView & { readonly node: string; readonly thr
 
 /** The selected work of a cluster. */
 export interface RunningList {
-  /** Oldest first, up to the limit. */
+  /** Oldest first and idle work last, up to the limit. */
   readonly requests: RunningRequest[];
   readonly count: number;
   readonly missingNodes: string[];
@@ -131,7 +131,7 @@ export class ClusterRequests {
     const complete = new Map([...answers].filter(([, { isPartial }]) => !isPartial));
     const missingNodes = this.#question.missingFrom(complete)
       .filter((name) => node === undefined || name === node);
-    return { ...oldestOf([...answers.values()], limit), missingNodes };
+    return { ...firstOf([...answers.values()], limit), missingNodes };
   }
 
   #answerOnce(question: Question): Promise<Answer> {
@@ -163,7 +163,7 @@ export class ClusterRequests {
         : { ...answer, requests: answer.requests.map((one) => ({ ...one, node, thread })) }
     );
     return {
-      ...oldestOf(answers, limit),
+      ...firstOf(answers, limit),
       cursors: answers.flatMap(({ cursors }) => cursors),
       isPartial: answers.length < threads.length,
     };
@@ -179,13 +179,20 @@ export class ClusterRequests {
   }
 }
 
-function oldestOf(
+function firstOf(
   answers: readonly Pick<Answer, "requests" | "count">[],
   limit: number,
 ): Pick<RunningList, "requests" | "count"> {
   return {
     requests: answers.flatMap(({ requests }) => requests)
-      .sort((left, right) => right.ageMs - left.ageMs).slice(0, limit),
+      .sort((left, right) => rankOf(left) - rankOf(right) || right.ageMs - left.ageMs).slice(
+        0,
+        limit,
+      ),
     count: answers.reduce((sum, { count }) => sum + count, 0),
   };
+}
+
+function rankOf({ kind, holdsBack }: RunningView): number {
+  return isIdle(kind, holdsBack !== null) ? 1 : 0;
 }

@@ -16,7 +16,9 @@ import { CursorActivity, cursorNameOf } from "../exchange/cursor_activity.ts";
 import { Exchange } from "../exchange/exchange.ts";
 import type { Timeouts } from "../exchange/timeouts.ts";
 import {
+  isIdle,
   kindOf,
+  pinOf,
   type Running,
   type RunningKind,
   type RunningView,
@@ -47,7 +49,7 @@ export interface RunningQuestion {
 
 /** The answer of a thread, as plain data. */
 export interface RunningAnswer {
-  /** Oldest first. */
+  /** Oldest first, but idle work last. */
   readonly requests: readonly RunningView[];
   readonly count: number;
   /** The lists that were cancelled. Their next pages may reach any thread of any node. */
@@ -103,7 +105,11 @@ export class RunningRequests {
     const watchPins = new Map(pins);
     const selected = this.#all().filter((one) => matches(one, filter, nowMs))
       .sort((left, right) => left.activity.startedAtMs - right.activity.startedAtMs);
-    const requests = selected.slice(0, limit).map((one) => {
+    const { idle = [], active = [] } = Object.groupBy(
+      selected,
+      (one) => isIdle(kindOf(one), pinOf(one, watchPins) !== undefined) ? "idle" : "active",
+    );
+    const requests = [...active, ...idle].slice(0, limit).map((one) => {
       const id = one.activity.runningId ??= this.#host.nextRequestId();
       return viewOf(one, { id, nowMs, watchPins });
     });

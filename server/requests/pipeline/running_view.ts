@@ -86,8 +86,13 @@ export function viewOf(
   };
 }
 
+/** Tells whether work only waits for an event. There is often much of it, and it is old, so it is listed last. */
+export function isIdle(kind: RunningKind, hasPin: boolean): boolean {
+  return !hasPin && (kind === "watch" || kind === "poll" || kind === "lock");
+}
+
 /** Returns the version that an activity keeps from being vacuumed, if any. */
-function pinOf(running: Running, watchPins: WatchPins): number | undefined {
+export function pinOf(running: Running, watchPins: WatchPins): number | undefined {
   const { activity } = running;
   if (activity instanceof CursorActivity) return activity.facts.version;
   const isLagging = kindOf(running) === "watch" && waitsForClient(running);

@@ -18,7 +18,6 @@ import { figures } from "./table.js";
 const filterNames = ["token", "address", "node", "kind"];
 const kinds = ["request", "stream", "watch", "poll", "lock", "cursor"];
 const limitDefault = 100, limitMax = 1_000;
-const idleKinds = ["watch", "poll", "lock"];
 const waitTexts = {
   admission: "Waits for admission",
   memory: "Waits for memory",
@@ -29,9 +28,6 @@ const waitTexts = {
   commit: "Waits for its commit",
   node: "Waits for another node",
 };
-
-/** Watches are the oldest and do the least harm, so they must not hide a pin or a scan. */
-const rankOf = ({ holdsBack, kind }) => holdsBack ? 0 : idleKinds.includes(kind) ? 2 : 1;
 
 const tokenOf = ({ token, tokenName }) => visible(tokenName ?? token ?? "no token");
 
@@ -147,7 +143,7 @@ export function Running({ query, isAdmin }) {
     <//>`;
   };
   const clients = isAdmin && value ? ["token", "address"].filter((name) => filter[name]) : [];
-  const rows = value?.requests.toSorted((left, right) => rankOf(left) - rankOf(right));
+  const rows = value?.requests;
   const scope = `${isAdmin ? "" : "this token, "}${value ? `${count(value.count)} now` : "now"}`;
   return htm`<div class="running" ref=${top}><${Section} title="Running requests" end=${scope}>
     <${Filter} key=${filterText} filter=${filter} />
@@ -155,7 +151,7 @@ export function Running({ query, isAdmin }) {
     ${missingNotice(value)}
     ${
       value?.count > rows?.length && htm`<p class="notice plain">
-      Only the oldest ${count(rows.length)} of ${
+      Only the first ${count(rows.length)} of ${
         count(value.count)
       } are listed. Filter to find the others.
       ${

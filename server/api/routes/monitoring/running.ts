@@ -68,13 +68,16 @@ export const runningRequestSchema = objectSchema("RunningRequest", {
 });
 
 export const runningSchema = objectSchema("Running", {
-  requests: described(listSchema(runningRequestSchema), "Oldest first"),
+  requests: described(
+    listSchema(runningRequestSchema),
+    "Oldest first, but idle watches and waiters last",
+  ),
   count: described("integer", "All that match, including those beyond the limit"),
   missingNodes: missingNodesSchema,
 });
 
 export const cancelledSchema = objectSchema("CancelledRequests", {
-  cancelled: described(listSchema(runningRequestSchema), "The oldest 100, as they were before"),
+  cancelled: described(listSchema(runningRequestSchema), "The first 100, as they were before"),
   count: "integer",
   missingNodes: missingNodesSchema,
 });

@@ -114,7 +114,7 @@ Deno.test({
       });
       await page.getByRole("link", { name: "Clear" }).click();
       await page.getByText("No report from node2").waitFor();
-      await page.getByText(/Only the oldest \d+ of 500/).waitFor();
+      await page.getByText(/Only the first \d+ of 500/).waitFor();
       await inspect(page, "running_cut");
       await page.getByRole("button", { name: /^List up to 1\D000/ }).click();
       await page.getByText("1 now").waitFor();

@@ -43,6 +43,21 @@ Deno.test("the runbook's commands find, limit and cancel one client", () =>
     for (const watch of watches) match(await watch.text(), /cancelled/);
   }, { accessToken: rootToken }));
 
+Deno.test("running lists a pin before older watches, so that a cut list has it", () =>
+  withNode(async (run, { url }) => {
+    const caller = new Caller(url);
+    const watches = [await fetch(`${url}/v1/watch`), await fetch(`${url}/v1/watch`)];
+    for (const key of ["a", "b"]) await caller.http(`PUT /v1/kv/${key}`, { body: 1 });
+    await caller.http("GET /v1/kv?limit=1");
+    for (const limit of ["1", "3"]) {
+      const { requests, count } = JSON.parse(
+        (await run(["running", "--limit", limit, "-o", "json"])).stdout,
+      );
+      deepEqual([requests[0].kind, count], ["cursor", 3]);
+    }
+    for (const { body } of watches) await body?.cancel();
+  }));
+
 Deno.test("running escapes users' text, and states cut lists and missing nodes", async () => {
   const text = "a\x1b[2J\u202e\n";
   const request = {
@@ -53,11 +68,11 @@ Deno.test("running escapes users' text, and states cut lists and missing nodes",
   await withStub(() => Response.json(answer), async (run, sent) => {
     const listed = await run(["running", "--limit", "1", "--min-age", "2s", "--node", "n1"]);
     equal(sent[0].path, "/v1/running?node=n1&min_age=2s&limit=1");
-    match(listed.stdout, /client +│ vacuum [^]*the oldest 1 of 1,200 are shown/);
+    match(listed.stdout, /client +│ vacuum [^]*the first 1 of 1,200 are shown/);
     const cancelled = await run(["running", "cancel", "--by", "shop"]);
     match(
       cancelled.stdout,
-      /cancelled 1,200 requests; the oldest 1 .*\na write .* may still be applied/,
+      /cancelled 1,200 requests; the first 1 .*\na write .* may still be applied/,
     );
     for (const { stdout, stderr } of [listed, cancelled]) {
       ok(!stdout.includes("\x1b") && !stdout.includes("\u202e"));
