@@ -96,7 +96,7 @@ export interface NodeView {
   /** Returns numbers in nested objects, for `/metrics` and `/v1/status`. */
   statistics(): object;
   /** Returns the statistics that are cheap enough to sample continuously. */
-  activity?(): NodeActivity & { readonly disk: DiskStatistics };
+  activity?(): NodeActivity & { readonly disk?: DiskStatistics };
   /** The state of the node's certificates. Only the main thread has it. */
   readonly certificates?: Pick<CertificateHealth, "problems" | "warningMs">;
   /** Returns why the certificate of a disconnected member is not valid now, if that is known. */

@@ -222,8 +222,18 @@ const histories: { name: string; read: HistoryRead; isRight: boolean }[] = [
     isRight: false,
   },
   {
-    name: "a removal below the horizon",
+    name: "a removal below the horizon above its value",
     read: historyOf(all.slice(0, 3), { oldestVersion: 55 }),
+    isRight: true,
+  },
+  {
+    name: "a removal below the horizon without its value",
+    read: historyOf(all.slice(0, 2), { oldestVersion: 55 }),
+    isRight: false,
+  },
+  {
+    name: "a value below the horizon without its removal",
+    read: historyOf([all[0], all[2]], { oldestVersion: 55 }),
     isRight: false,
   },
   {
