@@ -279,6 +279,10 @@ export interface Client extends AsyncDisposable {
   /** Tells whether the index existed. */
   dropIndex(index: IndexName, options?: Call): Promise<boolean>;
   /** Tells of every change of a range or of `{ key }`, from now on unless an option says otherwise. */
+  watch(
+    range: Range | { readonly key: string },
+    options: Watching & KeysOnly,
+  ): AsyncIterable<Change<undefined>>;
   watch<T = unknown>(
     range: PlainRange | { readonly key: string; readonly schema?: undefined },
     options?: Watching,

@@ -253,6 +253,7 @@ export const clientSignatures: Signatures<Client> = {
       onReady: maybe.callback,
       onProgress: maybe.callback,
       prev: maybe.flag,
+      keysOnly: maybe.flag,
       conflicts: maybe.flag,
       onInvalid: maybe.callback,
       ...call,

@@ -20,7 +20,7 @@ import { alarm, pauseBefore } from "../core/time.ts";
 import type { Call, Change, Entry, Mirror, Range, Value, Watching } from "../types.ts";
 import { warningsOf } from "../core/warnings.ts";
 import { progressCursorOf, watchPositionOf, watchStartOf, withCursors } from "./watch_cursor.ts";
-import { entryOf, momentOf, pathOf, type Shown } from "../core/wire.ts";
+import { entryOf, momentOf, pathOf, type Shown, uncheckedEntryOf } from "../core/wire.ts";
 
 /** An event of a watch. */
 interface WatchEvent extends Shown {
@@ -58,6 +58,10 @@ export async function* changesOf(
   }
   const from = options.initial ? null : momentOf(options.from);
   let isStarting = from === undefined;
+  const read = async (found: Shown): Promise<Entry<never>> =>
+    options.keysOnly
+      ? uncheckedEntryOf({ ...found, value: undefined, valueBase64: undefined }, connection.json)
+      : await entryOf(range, found, connection.json) as Entry<never>;
   for await (const { changes, isWhole, version } of followAhead(connection, range, options, from)) {
     let hasYieldedLast = false;
     for (const change of changes) {
@@ -66,12 +70,12 @@ export async function* changesOf(
       let entry: Entry<never> | undefined;
       try {
         prev = change.prev &&
-          await entryOf(range, { ...change.prev, key }, connection.json) as Entry<never>;
+          await read({ ...change.prev, key });
       } catch (error) {
         skipInvalid(error, options.onInvalid);
       }
       try {
-        if (type === "set") entry = await entryOf(range, change, connection.json) as Entry<never>;
+        if (type === "set") entry = await read(change);
       } catch (error) {
         skipInvalid(error, options.onInvalid);
       }
@@ -125,6 +129,7 @@ async function* follow(
   const after = watchPositionOf(from ?? undefined);
   let version = from;
   let isOpen = false;
+  let keysOnly = options.keysOnly || undefined;
   try {
     for (;;) {
       let answer: Response | undefined;
@@ -143,6 +148,7 @@ async function* follow(
             ...start,
             conflicts: options.conflicts,
             prev: options.prev,
+            keys_only: keysOnly,
           }),
           prefer: options.isLockWait ? () => "lock-wait" : undefined,
           options: { ...options, signal, lane: "none", isBackground: true },
@@ -175,6 +181,11 @@ async function* follow(
       } catch (error) {
         options.signal?.throwIfAborted();
         if (signal.aborted) return;
+        // A node of 0.6.0 always sends the values.
+        if (keysOnly && error instanceof AnkyloError && error.problem?.parameter === "keys_only") {
+          keysOnly = undefined;
+          continue;
+        }
         // Only a reset is the cluster's word. Any other error in a stream means that it is broken.
         const isBroken = answer !== undefined && !(error instanceof AnkyloError);
         const { source, remedy } = failureOf(error);

@@ -53,6 +53,8 @@ export interface Watching extends Call {
   readonly onProgress?: (cursor: string) => unknown;
   /** Adds the previous entry, or null, to each change. */
   readonly prev?: boolean;
+  /** Omits the values, also in `prev`. */
+  readonly keysOnly?: boolean;
   readonly conflicts?: boolean;
   /** Receives the error for each value that fails the schema. The change, or only its `prev`, is then omitted. */
   readonly onInvalid?: (error: AnkyloError) => void;

@@ -39,6 +39,7 @@ const watchQuery = {
   initial: flag,
   at: moment,
   prev: flag,
+  keys_only: flag,
   exact: flag,
   conflicts: flag,
   progress: duration(100, 600_000),
@@ -61,6 +62,7 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
       initial: "Send the current contents of the range first",
       at: "With initial, send the contents at this version, and then the changes after it",
       prev: "Include the previous value in each event",
+      keys_only: "Omit the values",
       conflicts: "Include conflict events",
       progress: "Interval between progress events; 5s by default",
     },
@@ -74,7 +76,8 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
       const range = readWatched(exchange, query);
       const lastId = readLastId(exchange);
       const { prev: withPrevious = false, progress: progressMs, initial = false } = query;
-      const { exact: isExact = false, conflicts: withConflicts } = query;
+      const { exact: isExact = false, conflicts: withConflicts, keys_only: isKeysOnly = false } =
+        query;
       if (initial && query.from !== undefined) {
         throw unreadable({ parameter: "initial" }, "it cannot be combined with from=");
       }
@@ -106,6 +109,7 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
         request,
         withPrevious,
         isExact,
+        isKeysOnly,
         hasSession: exchange.header("ankylo-session") !== null,
         pacer,
         timeouts,

@@ -34,6 +34,8 @@ export interface WatchStreamParts {
   readonly withPrevious: boolean;
   /** True if events show values to the byte. */
   readonly isExact?: boolean;
+  /** True if events omit the values. */
+  readonly isKeysOnly?: boolean;
   /** True if the client keeps a session. It advances that by the IDs of events, so those must be sessions too. */
   readonly hasSession?: boolean;
   readonly activity?: Activity;
@@ -170,8 +172,8 @@ export class WatchStream
     if (this.#isEnded) return;
     const entries = await pieces.next();
     if (this.#isEnded) return;
-    const { withPrevious, isExact } = this.#parts;
-    const shape = { withPrevious, isExact, isCommitEnd: false };
+    const { withPrevious, isExact, isKeysOnly } = this.#parts;
+    const shape = { withPrevious, isExact, isKeysOnly, isCommitEnd: false };
     let text = "";
     for (const value of entries) {
       const { key, version } = value;
@@ -253,7 +255,7 @@ export class WatchStream
     if (completed === undefined && this.#previousValues !== undefined) {
       return void this.#sendCompleted(this.#previousValues).catch(this.#fail);
     }
-    const { withPrevious, isExact } = this.#parts;
+    const { withPrevious, isExact, isKeysOnly } = this.#parts;
     const tag = this.#tag;
     const isShared = this.#events.length <= sharedCountMax;
     const pieces: Uint8Array<ArrayBuffer>[] = [];
@@ -264,7 +266,7 @@ export class WatchStream
     ) {
       const event = completed?.[pieces.length] ?? this.#events[this.#position];
       const isCommitEnd = this.#events.at(++this.#position)?.version !== event.version;
-      const shape = { withPrevious, isExact, isCommitEnd, tag };
+      const shape = { withPrevious, isExact, isKeysOnly, isCommitEnd, tag };
       const bytes = isShared ? eventBytes(event, shape) : encoder.encode(eventText(event, shape));
       if (isCommitEnd) this.#sentVersion = event.version;
       pieces.push(bytes);
@@ -335,6 +337,7 @@ export class WatchStream
 interface EventShape {
   readonly withPrevious: boolean;
   readonly isExact?: boolean;
+  readonly isKeysOnly?: boolean;
   /** Set for the last event of a commit: only that one has an id. */
   readonly isCommitEnd: boolean;
   /** Ends the id. A cluster has only one. */
@@ -344,8 +347,9 @@ interface EventShape {
 /** Returns the bytes of an event. All watches share them: not to be modified. */
 export function eventBytes(event: WatchEvent, shape: EventShape): Uint8Array<ArrayBuffer> {
   const idKind = !shape.isCommitEnd ? 0 : shape.tag === undefined ? 1 : 2;
-  const slot = 4 * idKind + (shape.isExact ? 2 : 0) + (shape.withPrevious ? 1 : 0);
-  const slots = event.shown ??= new Array(12);
+  const valueKind = shape.isKeysOnly ? 2 : shape.isExact ? 1 : 0;
+  const slot = 6 * idKind + 2 * valueKind + (shape.withPrevious ? 1 : 0);
+  const slots = event.shown ??= new Array(18);
   return slots[slot] ??= encoder.encode(eventText(event, shape));
 }
 

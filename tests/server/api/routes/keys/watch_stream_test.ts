@@ -220,6 +220,8 @@ Deno.test("eventBytes() encodes each form of an event once", () => {
   equal(eventBytes(event, shape), eventBytes(event, { ...shape }));
   notEqual(eventBytes(event, shape), eventBytes(event, { ...shape, isCommitEnd: false }));
   match(new TextDecoder().decode(eventBytes(event, { ...shape, isExact: true })), /"valueBase64"/);
+  const keyOnly = new TextDecoder().decode(eventBytes(event, { ...shape, isKeysOnly: true }));
+  equal(keyOnly.includes('"value'), false);
 });
 
 Deno.test("progress has an id, a reset has none", () => {
