@@ -3,10 +3,13 @@
  *
  * @module
  */
-import type { AnkyloError, Client } from "./mod.ts";
+import type { Client } from "./mod.ts";
+import { checkPrefix, mapInBatches, versionOf } from "./adapters/key_names.ts";
+import { PendingWrites } from "./adapters/pending_writes.ts";
 import { checkCall } from "./arguments/checked_calls.ts";
 import { callback, defined, optional, text } from "./arguments/rules.ts";
 import { immediate, optionsOf } from "./arguments/signatures.ts";
+import { AnkyloError } from "./core/errors.ts";
 import { isFinal } from "./core/failures.ts";
 import { pauseBefore } from "./core/time.ts";
 
@@ -28,6 +31,7 @@ export interface UnstorageDriver {
   watch(tell: (event: "update" | "remove", key: string) => void): () => void;
 }
 
+const clearBatchSize = 500;
 const signature = immediate({
   db: defined,
   "prefix?": optional(text),
@@ -45,25 +49,37 @@ export function unstorageDriver(
   { onError = warn }: { readonly onError?: (error: unknown) => void } = {},
 ): UnstorageDriver {
   checkCall("unstorageDriver", [...arguments], signature);
+  checkPrefix(prefix);
+  const writes = new PendingWrites();
   const get = async (key: string) => await db.get(prefix + key) ?? null;
   const set = async (key: string, value: unknown, { ttl }: Writing = {}) => {
     const ttlMs = Math.ceil((ttl ?? 0) * 1_000);
-    await db.set(prefix + key, value, { ttl: ttlMs === 0 ? undefined : `${ttlMs}ms` });
+    const options = { ttl: ttlMs === 0 ? undefined : `${ttlMs}ms` as const };
+    await writes.track(key, db.set(prefix + key, value, options));
   };
   return {
     name: "ankylo",
     getInstance: () => db,
-    hasItem: async (key) => await get(key) !== null,
+    async hasItem(key) {
+      await writes.settled(key);
+      return await versionOf(db, prefix + key) !== undefined;
+    },
     getItem: get as UnstorageDriver["getItem"],
     getItemRaw: get,
     setItem: set,
     setItemRaw: set,
-    removeItem: async (key) => void await db.delete(prefix + key),
-    getKeys: async (base = "") =>
-      (await db.list({ prefix: prefix + base }, { keysOnly: true }).toArray()).map(({ key }) =>
-        key.slice(prefix.length)
-      ),
-    clear: async (base = "") => void await db.deleteAll({ prefix: prefix + base }),
+    removeItem: async (key) => void await writes.track(key, db.delete(prefix + key)),
+    getKeys: (base = "") => Array.fromAsync(ownKeys(db, { prefix, base })),
+    async clear(base = "") {
+      if (prefix + base === "") {
+        throw new AnkyloError(
+          "invalid",
+          "Cannot clear a driver without a prefix: that would delete other keys. Give it one, or call deleteAll()",
+        );
+      }
+      const keys = ownKeys(db, { prefix, base });
+      await mapInBatches(keys, clearBatchSize, (key) => db.delete(prefix + key));
+    },
     watch(tell) {
       const ending = new AbortController();
       const { signal } = ending;
@@ -74,6 +90,20 @@ export function unstorageDriver(
       return () => ending.abort();
     },
   };
+}
+
+/** Unstorage replaces each slash in a key with a colon, so a key with one belongs to a longer prefix. */
+function isOwn(key: string): boolean {
+  return !key.includes("/");
+}
+
+async function* ownKeys(
+  db: Client,
+  { prefix, base }: { readonly prefix: string; readonly base: string },
+): AsyncGenerator<string> {
+  for await (const { name, isFolder } of db.children(prefix + base)) {
+    if (!isFolder && isOwn(base)) yield name.slice(prefix.length);
+  }
 }
 
 interface KeyListener {
@@ -88,7 +118,7 @@ async function followKeys(db: Client, listener: KeyListener): Promise<void> {
   const { prefix, signal, tell, report } = listener;
   const deliver = (event: "update" | "remove", key: string) => {
     try {
-      tell(event, key.slice(prefix.length));
+      if (isOwn(key.slice(prefix.length))) tell(event, key.slice(prefix.length));
     } catch (error) {
       report(error);
     }
@@ -103,7 +133,7 @@ async function followKeys(db: Client, listener: KeyListener): Promise<void> {
   };
   for (let tryCount = 0; !signal.aborted; tryCount++) {
     try {
-      for await (const change of db.watch({ prefix }, { signal })) {
+      for await (const change of db.watch({ prefix }, { keysOnly: true, signal })) {
         if (change.type === "drop") await deliverDrop(change).catch(report);
         else deliver(change.type === "set" ? "update" : "remove", change.key);
       }

@@ -31,8 +31,9 @@ Deno.test("keyvStore() clears its own keys only, with and without a namespace", 
   await store.set("b:1", "2");
   store.namespace = "a";
   await store.clear();
-  deepEqual(await store.getMany(["a:1", "b:1"]), [undefined, "2"]);
+  deepEqual(await store.getMany(["a:1", "b:1"]), [undefined, undefined]);
   store.namespace = undefined;
+  deepEqual(await store.getMany(["a:1", "b:1"]), [undefined, "2"]);
   await store.clear();
   equal(await store.has("b:1"), false);
   equal(await db.get("other"), 1);

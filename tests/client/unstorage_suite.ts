@@ -59,6 +59,24 @@ test("getKeys() keeps to its base and depth, and clear() too", async (storage, d
   equal(await db.get("other"), 1);
 });
 
+test("a storage does not list, watch or clear a nested prefix", async (storage, db) => {
+  const nested = createStorage({ driver: unstorageDriver(db, "unstorage/acme/") });
+  const heard: string[] = [];
+  const unwatch = await storage.watch((_: string, key: string) => heard.push(key));
+  while (heard.length < 2) {
+    await nested.setItem("a", 1);
+    await storage.setItem("acme/b", 2);
+    await new Promise((resolve) => setTimeout(resolve, 1));
+  }
+  await unwatch();
+  deepEqual(new Set(heard), new Set(["acme:b"]));
+  await nested.setMeta("a", { owner: "acme" });
+  deepEqual({ ...await storage.getMeta("acme/a") }, {});
+  deepEqual([await storage.getKeys(), await storage.hasItem("acme/a")], [["acme:b"], false]);
+  await storage.clear();
+  deepEqual([await storage.getKeys(), await nested.getKeys()], [[], ["a"]]);
+});
+
 test("watch() hears what other clients write", async (storage, db) => {
   const heard: string[] = [];
   const unwatch = await storage.watch((event: string, key: string) =>

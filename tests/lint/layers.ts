@@ -82,6 +82,7 @@ const layers: readonly (readonly string[])[] = [
 
   [
     "client",
+    "client/adapters",
     "client/arguments",
     "client/changes",
     "client/connection",

@@ -22,6 +22,15 @@ export type Edit = readonly [before: string, after: string];
 
 export const knownFailures: readonly KnownFailure[] = [
   {
+    change: "The Keyv store keeps namespaces apart",
+    tests: {
+      "tests/client/keyv_test.ts": [
+        "keyvStore() passes the test suite of Keyv",
+        "keyvStore() clears its own keys only, with and without a namespace",
+      ],
+    },
+  },
+  {
     change: "shows how far a cluster has received",
     tests: {
       "tests/server/cli/admin/link_verb_test.ts": [
