@@ -1,5 +1,5 @@
 /**
- * Runs the real CoreDNS and Vault with their data in Ankylo.
+ * Runs the real CoreDNS, Traefik and Vault with their data in Ankylo.
  *
  * @module
  */
@@ -15,7 +15,7 @@ import { Gateway } from "./gateway_client.ts";
 /** Starts a node that can restart at the same address, and issues a token for a prefix. */
 async function start(nodes: Nodes, prefix: string, can: string) {
   const node = await nodes.start({ etcdListen: `127.0.0.1:${freePorts(1)[0]}`, shards: "2" });
-  const body = { name: "app", rights: [{ prefix, can }] };
+  const body = { name: "app", rights: [{ prefix, can, partial: !prefix.endsWith("/") }] };
   const { token } = await node.root.http("POST /v1/admin/tokens", { body });
   return { node, token };
 }
@@ -43,6 +43,47 @@ Deno.test("CoreDNS serves the current records, also after a restart of the node"
   await node.stop();
   await nodes.start(node.flags);
   await untilPasses(async () => deepEqual(await resolve("web"), ["192.0.2.1"]));
+});
+
+Deno.test("Traefik follows its routes, also after a restart of the node", {
+  ignore: !isSweep || findProgram("traefik") === undefined,
+}, async () => {
+  await using nodes = new Nodes();
+  // Traefik watches its root key as a prefix, without a slash.
+  const { node, token } = await start(nodes, "traefik", "read");
+  const etcd = new Gateway(node.etcdUrl, rootToken);
+  await using backend = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen() {} },
+    () => new Response("backend"),
+  );
+  const route = (path: string) => etcd.put("traefik/http/routers/app/rule", `Path(\`${path}\`)`);
+  const backendUrl = `http://127.0.0.1:${backend.addr.port}`;
+  await etcd.put("traefik/http/services/app/loadbalancer/servers/0/url", backendUrl);
+  await etcd.put("traefik/http/routers/app/service", "app");
+  await route("/first");
+  const [port] = freePorts(1);
+  await using _traefik = await startListening([
+    "traefik",
+    "--global.checkNewVersion=false",
+    "--global.sendAnonymousUsage=false",
+    `--entryPoints.web.address=127.0.0.1:${port}`,
+    `--providers.etcd.endpoints=${new URL(node.etcdUrl).host}`,
+    "--providers.etcd.username=app",
+    `--providers.etcd.password=${token}`,
+    "--providers.providersThrottleDuration=10ms",
+  ], port);
+  const untilServed = (path: string) =>
+    untilPasses(async () =>
+      equal(await (await fetch(`http://127.0.0.1:${port}${path}`)).text(), "backend")
+    );
+
+  await untilServed("/first");
+  await route("/second");
+  await untilServed("/second");
+  await node.stop();
+  await nodes.start(node.flags);
+  await untilPasses(() => route("/third"));
+  await untilServed("/third");
 });
 
 Deno.test("Vault keeps a secret through a restart of the node, a step-down and a failover", {
