@@ -38,6 +38,7 @@ const nodePackages = [
   "csv-parse",
   "hono",
   "htm",
+  "jose",
   "msgpackr",
   "reflect-metadata",
   "string-width",

@@ -5,8 +5,11 @@
  */
 import { diskSpaceBytes, filePool } from "../../storage/env/mod.ts";
 import type { Credentials } from "../config/credentials.ts";
+import type { JwtIssuer } from "../config/jwt_issuers.ts";
 import { memoryLimitOf } from "../config/memory_settings.ts";
 import { readApiSettings } from "../config/readers.ts";
+import { readKeySet } from "../requests/access/jwt/key_source_deno.ts";
+import { JwtVerifier } from "../requests/access/jwt/verifier.ts";
 import { commonMemory, Commons } from "../requests/context/commons.ts";
 import { appConfig, type AppContext } from "../requests/context/context.ts";
 import { auditDirectory, openScratch, readIdentity, type Scratch } from "../node/mod.ts";
@@ -21,6 +24,7 @@ interface ContextInputs {
   readonly peers: Peers;
   readonly opened: OpenNode;
   readonly tokens: Credentials["tokens"];
+  readonly jwtIssuers: readonly JwtIssuer[];
 }
 
 /** Builds what routes use to reach the node. */
@@ -42,6 +46,7 @@ export function appContext(
     logger,
     closing,
     onFatal,
+    jwtVerifier: startJwtVerifier(options, inputs),
     commons: frontCount === 0 ? undefined : new Commons(commonMemory(frontCount)),
     // Only the main thread writes an audit log.
     trailPlace: !isMainThread(options) ? undefined : {
@@ -52,6 +57,16 @@ export function appContext(
     },
     config: followedConfig(apiConfig(options, inputs), node),
   };
+}
+
+function startJwtVerifier(
+  { closing }: AssembleOptions,
+  { host: { clock, logger }, opened, jwtIssuers }: ContextInputs,
+): JwtVerifier | undefined {
+  if (jwtIssuers.length === 0) return undefined;
+  const verifier = new JwtVerifier(jwtIssuers, { clock, logger, closing, readKeySet });
+  opened.node.jobs.add(() => verifier.jobs());
+  return verifier;
 }
 
 /** Builds the node's maintenance and status operations, for the admin routes. */

@@ -12,6 +12,7 @@ import { RootTokens } from "../requests/access/root_tokens.ts";
 import { ConfigError, refuse, type ServerConfig } from "../config/config.ts";
 import { equalFields } from "../config/equal_settings.ts";
 import { type ConfigField, flagOf } from "../config/field.ts";
+import { type JwtIssuer, jwtRulesDigest } from "../config/jwt_issuers.ts";
 import { readKeyFile } from "../config/key_file.ts";
 import { memoryLimitOf } from "../config/memory_settings.ts";
 import type { SettingName } from "../config/settings.ts";
@@ -31,6 +32,7 @@ export interface OwnConfiguration {
 interface ReportInputs {
   readonly host: Host;
   readonly archives: readonly ConfiguredArchive[];
+  readonly jwtIssuers: readonly JwtIssuer[];
 }
 
 /** @throws {ConfigError} if the node has lost a protection that other members have. */
@@ -77,11 +79,15 @@ export function storedSettingsOf(config: ServerConfig): OwnSettings {
 }
 
 /** Returns the values of the settings that must be equal, except for secrets. An unset one is `false`. */
-function equalSettingsOf({ config }: AssembleOptions, { archives }: ReportInputs): OwnSettings {
+function equalSettingsOf(
+  { config }: AssembleOptions,
+  { archives, jwtIssuers }: ReportInputs,
+): OwnSettings {
   const tlsMode = config.text("peerTlsMode") === "optional" ? "optional" : "required";
   const follow = config.text("follow");
   const normalized: Partial<Record<string, OwnValue>> = {
     archive: archives.map(({ target }) => target).sort(),
+    jwtIssuersFile: jwtIssuers.length > 0 && jwtRulesDigest(jwtIssuers),
     // A member that joins a standby does not need it.
     follow: follow && withoutSecrets(follow).replace(/\/$/, ""),
     peerTlsMode: config.text("peerTlsCert") === undefined ? undefined : tlsMode,

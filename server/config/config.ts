@@ -483,6 +483,7 @@ function refuseHalfPairs(config: ServerConfig): void {
     ["etcdDefaultToken", "etcdListen"],
     // Without a root token, every client would have all permissions.
     ["etcdDefaultToken", config.text("accessToken") ? "accessToken" : "accessTokenFile"],
+    ["jwtIssuersFile", config.text("accessToken") ? "accessToken" : "accessTokenFile"],
   ] as const;
   for (const [given, missing] of pairs) {
     const isGiven = config.text(given) !== (given === "peerTlsMode" ? "auto" : undefined);

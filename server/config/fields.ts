@@ -571,6 +571,17 @@ const securityFields = [
       "lines; reloaded every 5 seconds",
   },
   {
+    name: "jwtIssuersFile",
+    scope: "equal",
+    protection: "unset",
+    // Only an explicit value weakens it.
+    isGuardedAtRestart: true,
+    kind: "text",
+    shape: "FILE",
+    description: "JSON file of the issuers whose JWTs are accepted as bearer tokens, with rules " +
+      "that map subjects to named tokens; read at startup",
+  },
+  {
     name: "reinstateToken",
     scope: "local",
     kind: "text",

@@ -120,6 +120,7 @@ export const startupSettings = {
     "peerTlsCa",
     "etcdClientCa",
   ],
+  "config/jwt_issuers.ts": ["jwtIssuersFile"],
   "config/memory_settings.ts": ["storageMemory", "memoryLimit"],
   "config/open_files.ts": ["tableFilesMax"],
   "api/etcd/port.ts": ["etcdListen", "etcdConnectionsMax"],

@@ -248,7 +248,7 @@ export const problemKinds = {
     status: 503,
     title: "No leader",
     description:
-      "No leader was reachable before the deadline, or, with the `reason` `first_copy`, a new linked site lacks data. Nothing was applied.",
+      "No leader was reachable before the deadline. With the `reason` `first_copy`, a new linked site lacks data; with `issuer_unreachable`, the node lacks the key of a JWT. Nothing was applied.",
     isRetryable: true,
   },
   standby: {

@@ -19,6 +19,7 @@ export interface BackgroundJob {
     | "archive_late"
     | "archive_unprotected"
     | "certificate_rejected"
+    | "issuer_unreachable"
     | "not_archiving"
     | "replicas_differ"
     | "standby_stalled";
@@ -91,6 +92,7 @@ const table = {
   audit_integrity: { title: "The audit log integrity check" },
   token_reload: { title: "Reloading the token file" },
   token_naming: { title: "Recording the IDs of unnamed tokens" },
+  jwt_keys: { title: "Reading the keys of a JWT issuer", problem: "issuer_unreachable" },
   secret_reload: { title: "Reading the cluster secret file" },
   certificate_reload: { title: "Reloading certificates", problem: "certificate_rejected" },
   http_workers: { title: "Restarting an HTTP worker" },

@@ -369,6 +369,14 @@ const table = {
     runbook: "credentials.md#bucket-credentials",
     nextStep: "Repair the provider of the credentials, or restart the nodes in turn with new ones",
   },
+  issuer_unreachable: {
+    severity: "warning",
+    condition: "A node cannot read the keys of a [JWT issuer](jwt.md#keys)",
+    metric: "job_failing",
+    metricAlerts: ["JobFailing"],
+    runbook: "credentials.md#jwt-issuers",
+    nextStep: "Restore access to the keys before the issuer rotates them",
+  },
   root_token_retired: {
     severity: "warning",
     condition: "A node is configured with a retired root token, which it rejects",

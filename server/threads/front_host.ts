@@ -39,6 +39,7 @@ export interface FrontSetup {
   readonly number: number;
   readonly memory: SharedArrayBuffer;
   readonly config: AppConfig;
+  readonly acceptsJwts: boolean;
   /** Those of all routes. */
   readonly paths: readonly string[];
   readonly holdsData: boolean;
@@ -129,11 +130,12 @@ export class FrontHost implements FrontsView {
   /** Serves a front until its port closes. @param number From 1; that of no other front. */
   add(port: Port, number: number): HostedFront {
     const { server, commons, handle, serve } = this.#config;
-    const { cluster, clock, logger, config } = server.context;
+    const { cluster, clock, logger, config, jwtVerifier } = server.context;
+    const acceptsJwts = jwtVerifier !== undefined;
     const { holdsData } = cluster;
     const paths = server.routes.map(({ path }) => path);
     const front: HostedFront = {
-      setup: { number, memory: commons.memory, config, paths, holdsData },
+      setup: { number, memory: commons.memory, config, paths, holdsData, acceptsJwts },
       database: holdsData ? serve(port) : undefined,
       figures: undefined,
       isLoaded: false,
@@ -143,6 +145,7 @@ export class FrontHost implements FrontsView {
       this.tell({ onlyNews: true });
       return response;
     });
+    port.handle("verify_jwt", (asked: [string, boolean]) => jwtVerifier?.verify(...asked));
     port.handle("loaded", () => front.isLoaded = true);
     port.handle("log", (line: Parameters<Logger["log"]>) => logger.log(...line));
     port.handle("audit", (ended: Parameters<Audit["saw"]>[0]) => server.audit.saw(ended));

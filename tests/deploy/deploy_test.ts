@@ -66,6 +66,7 @@ const otherVariables = [
   "ANKYLO_DEFAULT_DATA_DIR",
   "ANKYLO_TLS_CA",
   "ANKYLO_TOKEN",
+  "ANKYLO_CLIENT_TOKEN_FILE",
   "ANKYLO_URL",
 ];
 

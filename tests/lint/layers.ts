@@ -112,7 +112,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/api/archive_tasks"],
   ["server/requests/admission"],
   ["server/transport/http_listener", "server/requests/context"],
-  ["server/requests/access"],
+  ["server/requests/access", "server/requests/access/jwt"],
   ["server/legacy/token_ids.ts"],
   ["server/requests/exchange"],
   ["server/requests/forwarding"],

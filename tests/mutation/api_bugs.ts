@@ -69,8 +69,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "admission counts the time of a slow upload as latency",
     file: "server/requests/pipeline/serve.ts",
-    find: "exchange.resources.arrivalMs = undefined;",
-    replace: "",
+    find: "as latency.\n    exchange.resources.arrivalMs = undefined;",
+    replace: "as latency.",
     tests: ["tests/server/requests/exchange/request_resources_test.ts"],
   },
   {

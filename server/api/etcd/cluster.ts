@@ -122,7 +122,7 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
       // Its resources are charged to the anonymous caller, whom the token replaces for the audit log.
       call.exchange.resources.release(200, call.exchange.context.clock.monotonicMs());
       try {
-        call.exchange.caller = authenticator.callerOf(`Bearer ${token}`);
+        call.exchange.caller = await authenticator.logIn(token);
       } catch (error) {
         if (!(error instanceof RequestError) || error.code !== "unauthorized") throw error;
         const message = "etcdserver: authentication failed, invalid user ID or password";

@@ -26,6 +26,7 @@ import {
   type Setting,
 } from "../../config/config.ts";
 import { environmentNameOf, flagOf } from "../../config/field.ts";
+import { isKeysUrl, readJwtIssuers } from "../../config/jwt_issuers.ts";
 import { runtimeFlags } from "../../config/runtime_flags.ts";
 import { isLoopback } from "../../config/values.ts";
 import { hasProxy, proxyVariables } from "../../formats/proxy.ts";
@@ -68,6 +69,13 @@ export function narrowestCommand(
       .map(({ value }) => resolve(String(value)));
 
   const chain = chainPermissions(environment, places.flatMap(({ region }) => region ?? []));
+  const keySources = readJwtIssuers(config).flatMap(({ keys, caFile, tokenFile }) =>
+    [keys, caFile, tokenFile].filter((source) => source !== undefined)
+  );
+  const issuers = keySources.filter(isKeysUrl).map((url) => new URL(url))
+    .map(({ hostname, port, protocol }) =>
+      `${hostname}:${port || (protocol === "http:" ? 80 : 443)}`
+    );
   const hasFronts = config.word("httpWorkers") !== "0";
   const file = configPath === undefined ? [] : [resolve(configPath)];
   const written = [...pathsOf("DIR"), ...foldersOf(archives)];
@@ -86,6 +94,7 @@ export function narrowestCommand(
     ...foldersOf(places),
     ...pathsOf("FILE"),
     ...file,
+    ...keySources.filter((source) => !isKeysUrl(source)),
     ...chain?.read.map((path) => resolve(path)) ?? [],
     ...isPacked ? [thread, reader] : [dirname(dirname(thread))],
     // Also under `auto`: the command may run on another machine.
@@ -101,7 +110,7 @@ export function narrowestCommand(
     ...runtimeFlags(main),
     addresses === undefined
       ? "--allow-net"
-      : allow("net", [...addresses, ...buckets, ...chain?.net ?? []]),
+      : allow("net", [...addresses, ...buckets, ...issuers, ...chain?.net ?? []]),
     allow("read", outermost(read)),
     allow("write", outermost([...written, ...adopted, ...records])),
     // All of ours: a variable that may not be read would be ignored without a word.

@@ -69,7 +69,8 @@ export type ApiCall =
 export interface ApiAddress {
   /** One URL or several, separated by commas. */
   readonly url: string;
-  readonly token?: string;
+  /** A function returns the token for the next request. */
+  readonly token?: string | (() => string);
   /** PEM of an authority that signs the servers' certificates, beside those that the system trusts. */
   readonly ca?: string;
   /** Sends the token over `http://` beyond loopback. */
@@ -91,7 +92,6 @@ const silentServers = new Set<string>();
 export class ServerCalls {
   /** The URLs, without a final slash. */
   readonly urls: readonly string[];
-  readonly token: string | undefined;
   readonly ca: string | undefined;
   /** Probes the servers for which requests wait. */
   readonly liveness: Liveness;
@@ -99,6 +99,7 @@ export class ServerCalls {
   onCut: (() => void) | undefined;
   /** Called for the warnings of the first response that has their code. */
   onWarning: ((text: string) => void) | undefined;
+  readonly #token: ApiAddress["token"];
   readonly #connection: Connection;
   /** The URLs at which a server has answered. */
   readonly #found = new Set<string>();
@@ -112,13 +113,13 @@ export class ServerCalls {
   /** @throws {CliError} for a wrong URL or token. @throws {TypeError} for a wrong certificate. */
   constructor({ url, token, ca, plaintextTokens }: ApiAddress) {
     this.urls = parseUrls(url, ca === undefined ? "http" : "https");
+    this.#token = token;
     // `fetch` would repeat it in its error.
-    if (/[^\t -~\x80-\xff]/.test(token ?? "")) {
+    if (/[^\t -~\x80-\xff]/.test(this.token ?? "")) {
       throw usageError(
         "Invalid --token: it contains a character that is not allowed in an HTTP header",
       );
     }
-    this.token = token === "" ? undefined : token;
     const exposed = this.urls.find(isPlaintextBeyondLoopback);
     if (this.token !== undefined && exposed !== undefined && plaintextTokens !== true) {
       throw new CliError(
@@ -165,6 +166,11 @@ export class ServerCalls {
         return answer;
       },
     });
+  }
+
+  /** The current token. */
+  get token(): string | undefined {
+    return (typeof this.#token === "function" ? this.#token() : this.#token) || undefined;
   }
 
   /** The `Authorization` header, if there is a token. */

@@ -4,6 +4,7 @@
  * @module
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { ignoring } from "../../../storage/env/definitions.ts";
 import { readTextFile } from "../../config/text_file.ts";
 import { defaultListenAddress, parseSize, sizeHint } from "../../config/values.ts";
 import {
@@ -88,7 +89,7 @@ function silentClientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
   if (url === "") throw usageError("ANKYLO_URL is empty; give it a value, or unset it");
   const address = {
     url,
-    token: options.token ?? io.environment("ANKYLO_TOKEN"),
+    token: options.token ?? (io.environment("ANKYLO_TOKEN") || tokenReader(io)),
     plaintextTokens: options.plaintextTokens ??
       parseBoolean(io.environment("ANKYLO_PLAINTEXT_TOKENS") ?? ""),
   };
@@ -101,6 +102,26 @@ function silentClientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
     const found = oneLine(error instanceof Error ? error.message : String(error));
     throw usageError(`Cannot use --tls-ca ${caPath}: ${found}`);
   }
+}
+
+/** Returns a function that reads `ANKYLO_CLIENT_TOKEN_FILE`, which may be replaced while a command runs. */
+function tokenReader(io: CliIo): (() => string) | undefined {
+  const path = io.environment("ANKYLO_CLIENT_TOKEN_FILE");
+  if (path === undefined || path === "") return undefined;
+  const read = (): string => {
+    const token = readTextFile(givenPath(io, path)).trim();
+    if (!/^[!-~]+$/.test(token)) throw new Error("it must contain one token and nothing else");
+    return token;
+  };
+  let token: string;
+  try {
+    token = read();
+  } catch (error) {
+    const found = oneLine(error instanceof Error ? error.message : String(error));
+    throw usageError(`Cannot use ANKYLO_CLIENT_TOKEN_FILE ${path}: ${found}`);
+  }
+  // A file that is being rewritten may be empty or missing for a moment.
+  return () => token = ignoring(Error, read) ?? token;
 }
 
 /** Returns calls that say once, on stderr, if an answer was cut to the rights of the token. */

@@ -9,6 +9,8 @@
  *
  * A verified client certificate stands for the token that has its common name. A given token takes precedence.
  *
+ * A verified JWT stands for the token that its rule names, which is never a given one. See `jwt/`.
+ *
  * Invariants:
  *
  *  1. A secret has one {@linkcode Caller} for as long as it counts. Then that is ended, with all it has open.
@@ -22,6 +24,8 @@ import type { Timer } from "../../../storage/env/mod.ts";
 import type { WorkerContext } from "../context/context.ts";
 import { RequestError } from "../../formats/errors.ts";
 import { type Caller, everybody, stranger } from "./caller.ts";
+import { type CachedLogin, isJwt, JwtCaller, JwtLogins, PendingLoginError } from "./jwt/logins.ts";
+import { refusal } from "./jwt/verifier.ts";
 import { Rights } from "./rights.ts";
 import {
   type KnownTokens,
@@ -35,13 +39,18 @@ import type { AccessToken } from "../../config/credentials.ts";
 import { electionWaitMs } from "../../node/defaults.ts";
 
 const bearer = /^bearer +(\S+) *$/i;
-const headerLengthMax = 4_096;
+const headerLengthMax = 8_192;
+/** The header of an issued token is shorter, and that of a JWT longer. */
+const jwtHeaderLengthMin = 128;
 /** The time of the cluster is asked this often. In between the monotonic clock stands in. */
 const lookMs = 1_000;
 const waitMsMin = 3_000;
 
 /** Dependencies of an {@linkcode Authenticator}. */
-export type AuthenticatorContext = Pick<WorkerContext, "cluster" | "clock" | "closing" | "config">;
+export type AuthenticatorContext = Pick<
+  WorkerContext,
+  "cluster" | "clock" | "closing" | "config" | "jwtVerifier"
+>;
 
 type Holder = { -readonly [Name in keyof Caller]: Caller[Name] } & {
   /** Set for a secret that was issued by the API. */
@@ -59,6 +68,10 @@ export class Authenticator {
   readonly #byHeader = new Map<string, Holder>();
   /** By the name of the token. */
   readonly #byName = new Map<string, Holder>();
+  /** Like `#byName`, without the given tokens. */
+  readonly #byRule = new Map<string, Holder>();
+  /** Set if JWTs are accepted. */
+  readonly #logins: JwtLogins | undefined;
   /** By digest. */
   #given = new Map<string, Holder>();
   /** The digests of the given tokens that were retired. */
@@ -86,6 +99,7 @@ export class Authenticator {
   constructor(context: AuthenticatorContext, onEnded: () => void = () => {}) {
     this.#context = context;
     this.#onEnded = onEnded;
+    this.#logins = context.jwtVerifier && new JwtLogins(context.jwtVerifier, context.clock);
     this.uses = new TokenUses(context, () => this.#clearCaches());
     this.renew(context.config.tokens);
     context.cluster.onAccess(() => this.look());
@@ -153,6 +167,7 @@ export class Authenticator {
    * @param nowMs On the monotonic clock.
    * @param tokenName Selects the token if there is no header: a certificate's common name, or a default.
    * @throws {RequestError} `unauthorized` without a known token; `no_leader` while the node cannot tell.
+   * @throws {PendingLoginError} for a JWT that must be verified first.
    */
   callerOf(
     authorization: string | null,
@@ -161,16 +176,35 @@ export class Authenticator {
   ): Caller {
     if (nowMs >= this.#lookAtMs || this.#context.cluster.access !== this.#access) this.look();
     if (this.#anybody !== undefined) return this.#anybody;
+    if (this.#logins !== undefined && (authorization?.length ?? 0) >= jwtHeaderLengthMin) {
+      const cached = this.#logins.find(authorization ?? "", nowMs);
+      if (cached !== undefined) return this.#jwtCallerOf(cached, nowMs);
+    }
     const caller = authorization === null && tokenName !== undefined
       ? this.#byName.get(tokenName) ?? this.#findNamed(tokenName)
-      : this.#byHeader.get(authorization ?? "") ?? this.#find(authorization);
+      : this.#byHeader.get(authorization ?? "") ?? this.#find(authorization, nowMs);
+    if (caller instanceof JwtCaller) return caller;
     if (nowMs >= caller.noteAtMs) this.#noteUse(caller, nowMs);
     return caller;
   }
 
+  /** Like `callerOf` for a token outside a header, with the waits that it needs. @throws {RequestError} */
+  async logIn(token: string): Promise<Caller> {
+    try {
+      return this.callerOf(`Bearer ${token}`);
+    } catch (error) {
+      if (!(error instanceof PendingLoginError)) throw error;
+      await error.verified;
+      return await this.logIn(token);
+    }
+  }
+
   /** Records that callers have streams open, which use their tokens without further requests. */
-  noteOpen(callers: ReadonlySet<unknown>): void {
-    if (callers.size === 0) return;
+  noteOpen(streaming: ReadonlySet<unknown>): void {
+    if (streaming.size === 0) return;
+    const callers = new Set(
+      streaming.values().map((caller) => caller instanceof JwtCaller ? caller.named : caller),
+    );
     const nowMs = this.#context.clock.monotonicMs();
     for (const caller of this.#made.values()) {
       if (nowMs >= caller.noteAtMs && callers.has(caller)) this.#noteUse(caller, nowMs);
@@ -255,7 +289,8 @@ export class Authenticator {
     if (!this.#isBehind) return false;
     if (!this.hasGiven && this.#access?.isClosed !== true) return true;
     const token = tokenIn(authorization);
-    return token?.startsWith(madePrefix) === true && !this.#given.has(digestOf(token));
+    if (token === undefined || this.#given.has(digestOf(token))) return false;
+    return token.startsWith(madePrefix) || (this.#logins !== undefined && isJwt(token));
   }
 
   /** Returns the error for a request that needs more than an unconfirmed token. */
@@ -322,12 +357,40 @@ export class Authenticator {
     return caller;
   }
 
+  #jwtCallerOf(cached: CachedLogin, nowMs: number): JwtCaller {
+    const { login } = cached;
+    const named = this.#byRule.get(login.tokenName) ?? this.#findForRule(login.tokenName);
+    if (nowMs >= named.noteAtMs) this.#noteUse(named, nowMs);
+    if (cached.caller?.named !== named) {
+      cached.caller = new JwtCaller(named, login, this.#context.clock);
+    }
+    return cached.caller;
+  }
+
+  #findForRule(name: string): Holder {
+    if (this.#isBehind) throw this.#behindError();
+    const made = this.#access?.tokens.find((token) => token.name === name);
+    const caller = made && this.#made.get(made.digest);
+    if (caller === undefined) {
+      this.#noteRejection(
+        this.#expired.values().find((one) => one.kind === "token" && one.name === name),
+      );
+      throw refusal(
+        `maps to the token ${name}, which does not exist, has expired, or is a root token`,
+      );
+    }
+    this.uses.note(caller.id);
+    this.#byRule.set(name, caller);
+    return caller;
+  }
+
   #clearCaches(): void {
+    this.#byRule.clear();
     this.#byHeader.clear();
     this.#byName.clear();
   }
 
-  #find(authorization: string | null): Holder {
+  #find(authorization: string | null, nowMs: number): Holder | JwtCaller {
     if (this.#isUnknown(authorization)) throw this.#behindError();
     if (authorization === null) {
       throw new RequestError(
@@ -344,11 +407,18 @@ export class Authenticator {
     }
     const digest = token.startsWith(madePrefix) ? hash("sha256", token) : "";
     const caller = this.#given.get(digestOf(token)) ?? this.#made.get(digest);
+    if (caller === undefined && this.#logins !== undefined && isJwt(token)) {
+      const cached = this.#logins.find(`Bearer ${token}`, nowMs);
+      if (cached === undefined) throw new PendingLoginError(this.#logins.verify(token));
+      return this.#jwtCallerOf(cached, nowMs);
+    }
     if (caller === undefined) {
       this.#noteRejection(this.#expired.get(digest));
       const found = this.#retired.has(digestOf(token))
         ? "the root token was retired when it was removed from the members' token files; " +
           "use a current one, or undo that with --reinstate-token, as the node's log advises"
+        : isJwt(token)
+        ? "the token looks like a JWT, but the node has no --jwt-issuers-file"
         : "the access token is unknown, has expired or was revoked";
       throw new RequestError("unauthorized", `Authentication failed: ${found}`);
     }

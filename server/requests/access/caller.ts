@@ -5,6 +5,7 @@
  */
 import type { MadeToken } from "../../node/mod.ts";
 import { RequestError } from "../../formats/errors.ts";
+import type { JwtLogin } from "../context/jwt_verdict.ts";
 import { Rights } from "./rights.ts";
 
 /** The holder of an access token. */
@@ -22,6 +23,8 @@ export interface Caller {
   readonly isEnded?: boolean;
   /** True while the node cannot tell whether its root token was retired. It then has no rights. */
   readonly isUnconfirmed?: boolean;
+  /** Set if it has presented a JWT, which a rule maps to the token. */
+  readonly jwt?: Pick<JwtLogin, "issuer" | "subject">;
 }
 
 /** Returns the error for a request whose secret has ended while it was in work. */

@@ -32,6 +32,7 @@ import {
   within,
 } from "../../../storage/env/mod.ts";
 import type { ThreadMeter } from "../../telemetry/thread_meter.ts";
+import type { JwtVerification } from "./jwt_verdict.ts";
 import type { Commons } from "./commons.ts";
 import type { Port } from "../../transport/thread_channels/port.ts";
 import type { AccessToken } from "../../config/credentials.ts";
@@ -175,6 +176,8 @@ export interface WorkerContext {
   readonly random?: Random;
   readonly logger: Logger;
   readonly config: AppConfig;
+  /** Set if the node accepts JWTs. */
+  readonly jwtVerifier?: JwtVerification;
   /** Set in all threads of a node with fronts. */
   readonly commons?: Commons;
   /** Aborted when the server begins to stop. Streams, watches and cursors end then. */

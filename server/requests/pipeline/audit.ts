@@ -167,7 +167,7 @@ export class Audit extends AuditFilter {
     fields: string,
   ): string {
     const ms = Math.floor(this.#context.clock.wallMicros() / 1_000);
-    const { caller: { id }, requestId } = exchange;
+    const { caller: { id, jwt }, requestId } = exchange;
     const head = this.#head;
     if (ms !== head.ms) [head.time, head.text] = [new Date(ms).toISOString(), ""];
     if (head.text === "" || id !== head.id || address !== head.address || route !== head.route) {
@@ -178,6 +178,9 @@ export class Audit extends AuditFilter {
     }
     if (status !== this.#tail.status) {
       this.#tail = { status, text: ["", `"status":${status}`, `"requestId":"`].join() };
+    }
+    if (jwt !== undefined) {
+      fields = `,"issuer":${json(jwt.issuer)},"subject":${json(jwt.subject)}${fields}`;
     }
     // A line costs by the number of its parts, not by its bytes.
     return `${this.#head.text}${fields}${this.#tail.text}${escaped(requestId)}"}\n`;
@@ -229,9 +232,9 @@ export class Audit extends AuditFilter {
 export function plainOf(
   { route, exchange, rank, status, address = exchange.clientAddress() }: Ended,
 ): object {
-  const { auditRank, isPartlyRefused, requestId, caller: { id, tenant, rights } } = exchange;
+  const { auditRank, isPartlyRefused, requestId, caller: { id, tenant, rights, jwt } } = exchange;
   const subject = subjectOf(route, exchange, { status, isOrder: rank === ranks.admin });
-  const caller = { id, tenant, rights: { isAll: rights.isAll } };
+  const caller = { id, tenant, jwt, rights: { isAll: rights.isAll } };
   const told = { auditRank, isPartlyRefused, requestId, subject, caller };
   return { route: { operation: route.operation }, exchange: told, rank, status, address };
 }

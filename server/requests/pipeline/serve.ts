@@ -18,6 +18,7 @@
 import { noteRequest, Slots } from "../../../storage/env/mod.ts";
 import { cancelledError } from "../access/activity.ts";
 import { Authenticator } from "../access/authenticator.ts";
+import { PendingLoginError } from "../access/jwt/logins.ts";
 import type { QuotaLimits } from "../access/quotas.ts";
 import { Rates } from "../access/rates.ts";
 import { AdmissionController } from "../admission/controller.ts";
@@ -121,6 +122,8 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     this.context = context;
     this.timeouts = new Timeouts(clock, closing, () => {
       this.authenticator.look();
+      // Nothing announces the expiry of a JWT.
+      if (context.jwtVerifier !== undefined) this.timeouts.endRevoked();
       this.authenticator.noteOpen(this.timeouts.streamingCallers());
       this.open.relieve();
     });
@@ -192,7 +195,10 @@ export abstract class RequestPipeline<Context extends WorkerContext>
         return waiting.then(() => this.serve(route, request, connection, true));
       }
     }
-    const exchange = this.#begin(route, request, connection);
+    return this.#enter(route, this.#begin(route, request, connection));
+  }
+
+  #enter(route: Route<Context>, exchange: Exchange<never, Context>): Reply {
     let reply: Reply;
     try {
       this.#entryChecks.check(route, exchange);
@@ -202,6 +208,7 @@ export abstract class RequestPipeline<Context extends WorkerContext>
       reply = waiting?.then(() => this.#dispatch(route, exchange)) ??
         this.#dispatch(route, exchange);
     } catch (error) {
+      if (error instanceof PendingLoginError) return this.#enterAfter(error, route, exchange);
       return this.#handleError(route, exchange, error);
     }
     // A request that is admitted later, after its upload, must not count the upload as latency.
@@ -210,6 +217,19 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     this.running.add(exchange);
     return reply.then(
       (response) => this.#respond(route, exchange, response),
+      (error) => this.#handleError(route, exchange, error),
+    );
+  }
+
+  #enterAfter(
+    { verified }: PendingLoginError,
+    route: Route<Context>,
+    exchange: Exchange<never, Context>,
+  ): Reply {
+    // Admission control must not take a slow issuer for an overloaded node.
+    exchange.resources.arrivalMs = undefined;
+    return verified.then(
+      () => this.#enter(route, exchange),
       (error) => this.#handleError(route, exchange, error),
     );
   }

@@ -36,6 +36,7 @@ function togetherWith(name: string): readonly string[] {
   if (name === "etcdAdvertise") return ["etcdListen"];
   if (name === "etcdClientCa") return ["etcdListen", "tlsCert", "tlsKey"];
   if (name === "etcdDefaultToken") return ["etcdListen", "accessToken"];
+  if (name === "jwtIssuersFile") return ["accessToken"];
   if (name === "previousClusterSecretFile") return ["clusterSecretFile"];
   if (name === "peerTlsMode") return ["peerTlsCert", "peerTlsKey", "peerTlsCa"];
   const groups = [["tlsCert", "tlsKey"], ["peerTlsCert", "peerTlsKey", "peerTlsCa"]];

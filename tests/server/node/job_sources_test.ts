@@ -30,11 +30,12 @@ import { keysOf, LinkedClusters } from "../links/linked_clusters.ts";
 import { breakDisks, expectProblem, openNodes, store, type Watched } from "./failing_jobs.ts";
 import { staleSurvivor } from "./stale_survivor.ts";
 
-/** These need a process, and fail in `tests/server/background_jobs_test.ts`. */
+/** These need a process, and fail in `tests/server/background_jobs_test.ts` or `jwt_login_test.ts`. */
 type ProcessJob =
   | "audit_log"
   | "token_reload"
   | "secret_reload"
+  | "jwt_keys"
   | "certificate_reload"
   | "http_workers";
 

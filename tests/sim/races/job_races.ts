@@ -74,6 +74,7 @@ export const jobRaces: Readonly<Record<JobName, readonly string[] | string>> = {
   audit_integrity: readOnly,
   token_reload: local,
   token_naming: unconditional,
+  jwt_keys: readOnly,
   secret_reload: local,
   certificate_reload: local,
   http_workers: local,

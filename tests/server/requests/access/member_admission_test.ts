@@ -42,6 +42,12 @@ Deno.test({
       metricsAuth: { metricsAuth: false },
       etcdClientCa: { etcdClientCa: undefined },
       etcdDefaultToken: { etcdDefaultToken: "admin" },
+      jwtIssuersFile: {
+        jwtIssuersFile: members.file(
+          "issuers.json",
+          '[{"issuer":"i","audience":"a","keys":"k","rules":[{"subject":"s","token":"t"}]}]',
+        ),
+      },
     };
     await members.start("n1", strong);
     await members.start("optional", { ...strong, archive: undefined, peerTlsMode: "optional" });
