@@ -321,6 +321,35 @@ Deno.test(
 );
 
 Deno.test(
+  "the nodes get a service account's token only to read the cluster's keys",
+  withHelm,
+  () => {
+    const issuer = { issuer: "i", audience: "a", rules: [{ subject: "s*", token: "t" }] };
+    const podOf = (issuers: readonly object[]): Objects[string] =>
+      Object.values(render({ tls, jwt: { issuers } })).find(({ kind }) => kind === "StatefulSet")
+        .spec.template;
+    const own = podOf([issuer]);
+    deepEqual(JSON.parse(own.metadata.annotations["ankylo/jwt-issuers"]), [{
+      ...issuer,
+      keys: "https://kubernetes.default.svc/openid/v1/jwks",
+      caFile: "kubernetes/ca.crt",
+      tokenFile: "kubernetes/token",
+    }]);
+    const parts = (pod: object): boolean[] =>
+      ["ANKYLO_JWT_ISSUERS_FILE", "jwt/issuers.json", "jwt/kubernetes/token"]
+        .map((part) => JSON.stringify(pod).includes(part));
+    deepEqual(parts(own), [true, true, true]);
+    deepEqual(parts(podOf([{ ...issuer, keys: "https://issuer.example/keys" }])), [
+      true,
+      true,
+      false,
+    ]);
+    deepEqual(parts(podOf([])), [false, false, false]);
+    throws(() => podOf([{ ...issuer, rules: [{ subject: "*s", token: "t" }] }]), /subject/);
+  },
+);
+
+Deno.test(
   "the packaged chart is reproducible, and names the release's image",
   withHelm,
   async () => {

@@ -13,6 +13,7 @@ import { sh } from "../support/programs.ts";
 import { startSeaweed } from "../support/seaweedfs.ts";
 import { Installation, type Surroundings } from "./kubernetes/installation.ts";
 import type { Network } from "./kubernetes/cluster.ts";
+import { logInWithServiceAccount } from "./kubernetes/login_step.ts";
 import {
   correctInstall,
   drain,
@@ -63,7 +64,12 @@ const scenarios: readonly Scenario[] = [
   {
     namespace: "secrets",
     network: "dual",
-    steps: { install: [installChart, grow], rotate: [rotateSecret], restore: [restore] },
+    steps: {
+      install: [installChart, grow],
+      login: [logInWithServiceAccount],
+      rotate: [rotateSecret],
+      restore: [restore],
+    },
   },
   {
     namespace: "machines",

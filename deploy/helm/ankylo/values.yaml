@@ -55,6 +55,12 @@ etcd:
   # Serves etcd's API on port 2379.
   enabled: false
 
+jwt:
+  # Issuers whose JWTs are accepted as bearer tokens, each with issuer, audience, keys and rules.
+  # Without `keys`, the nodes read them from this cluster's API server, so that pods can log in with
+  # the tokens of their service accounts. See docs/reference/jwt.md.
+  issuers: []
+
 serviceMonitor:
   # Needs the Prometheus Operator.
   enabled: false

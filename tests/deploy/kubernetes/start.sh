@@ -51,7 +51,9 @@ start_api_server() {
   token=$(openssl rand -hex 16)
   (umask 077 && touch tokens config)
   echo "$token,admin,1,system:masters" >tokens
+  # Deno refuses a CA's certificate as that of a server.
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=kube \
+    -addext basicConstraints=critical,CA:false \
     -addext subjectAltName=IP:$host,IP:10.96.0.1,DNS:kubernetes.default.svc 2>/dev/null
   cat >config <<END
 apiVersion: v1
@@ -67,7 +69,8 @@ END
     --tls-cert-file cert --tls-private-key-file key --token-auth-file tokens --authorization-mode RBAC \
     --service-cluster-ip-range 10.96.0.0/24,fd00:96::/112 --kubelet-preferred-address-types InternalIP \
     --enable-priority-and-fairness=false --profiling=false \
-    --enable-admission-plugins PodNodeSelector --service-account-{key-file=cert,signing-key-file=key,issuer=kube}
+    --enable-admission-plugins PodNodeSelector --service-account-{key-file=cert,signing-key-file=key} \
+    --service-account-issuer https://kubernetes.default.svc.cluster.local
   await curl -f --cacert cert -H "Authorization: Bearer $token" https://$host:21443/readyz
 }
 

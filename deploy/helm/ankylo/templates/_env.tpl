@@ -61,6 +61,10 @@
 - name: ANKYLO_PLAINTEXT_TOKENS
   value: "true"
 {{- end }}
+{{- if include "ankylo.jwtIssuers" . }}
+- name: ANKYLO_JWT_ISSUERS_FILE
+  value: /etc/ankylo/jwt/issuers.json
+{{- end }}
 {{- if .Values.etcd.enabled }}
 - name: ANKYLO_ETCD_LISTEN
   value: 0.0.0.0:2379

@@ -141,6 +141,9 @@ volumes:
                 path: tls/{{ . }}
               {{- end }}
         {{- end }}
+        {{- if and (not .isRestore) (include "ankylo.jwtIssuers" .) }}
+        {{- include "ankylo.jwtSources" . | nindent 8 }}
+        {{- end }}
   - name: scratch
     emptyDir: {}
   {{- with .Values.archive.claimName }}

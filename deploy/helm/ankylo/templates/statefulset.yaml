@@ -39,6 +39,7 @@ metadata:
     {{ include "ankylo.label" . }}
   annotations:
     {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "4512" "prometheus.io/scheme" $scheme }}
+    {{- with include "ankylo.jwtIssuers" . }}{{ $_ := set $scrape "ankylo/jwt-issuers" . }}{{ end }}
     {{- mergeOverwrite $scrape (.Values.podAnnotations | default dict) | toYaml | nindent 4 }}
 spec:
   # One pod per machine, in different zones where possible.
