@@ -9,7 +9,7 @@
  *
  * A verified client certificate stands for the token that has its common name. A given token takes precedence.
  *
- * A verified JWT stands for the token that its rule names, which is never a given one. See `jwt/`.
+ * A verified JWT stands for the token that its rule names, which is never a given one or a tenant's. See `jwt/`.
  *
  * Invariants:
  *
@@ -377,6 +377,12 @@ export class Authenticator {
       );
       throw refusal(
         `maps to the token ${name}, which does not exist, has expired, or is a root token`,
+      );
+    }
+    // Any tenant can take a free name, and would so undo a revocation and select the JWT's permissions.
+    if (caller.tenant !== caller.id) {
+      throw refusal(
+        `maps to the token ${name}, which a tenant has issued; issue it with a root token instead`,
       );
     }
     this.uses.note(caller.id);

@@ -26,7 +26,9 @@ const entryCountMax = 10_000;
 /** Of all JWTs together. */
 const lengthMax = 8 * 1_048_576;
 const freshMs = 60_000;
-/** Requests that wait for a verification hold no request slot. */
+/** More than can wait for the keys of all issuers, so only a stalled verifier reaches it. */
+const pendingCountMax = 8_192;
+/** Requests that join a verification in progress. They hold no request slot. */
 const waiterCountMax = 4_096;
 /** The end of the signature is the key, because hashing a whole JWT would slow down every request. */
 const keyLength = 24;
@@ -87,8 +89,9 @@ export class JwtLogins {
   readonly #entries = new Map<string, CachedLogin>();
   /** By header. Concurrent requests share one verification. */
   readonly #pending = new Map<string, Promise<void>>();
+  /** Counted apart, so that forged JWTs and unknown keys lock out nobody who has logged in. */
+  readonly #waiterCounts = { cached: 0, new: 0 };
   #length = 0;
-  #waiterCount = 0;
 
   constructor(
     verifier: JwtVerification,
@@ -100,33 +103,35 @@ export class JwtLogins {
 
   /** Returns the entry of a header, unless it needs a verification. */
   find(authorization: string, nowMs: number): CachedLogin | undefined {
-    const entry = this.#entries.get(authorization.slice(-keyLength));
-    return entry !== undefined && nowMs < entry.staleAtMs && entry.authorization === authorization
-      ? entry
-      : undefined;
+    const entry = this.#entryOf(authorization);
+    if (entry === undefined || nowMs >= entry.staleAtMs) return undefined;
+    return this.#clock.wallMicros() < entry.login.endsAtMicros ? entry : undefined;
   }
 
   /** Verifies a JWT, and caches it. @throws {RequestError} */
   async verify(jwt: string): Promise<void> {
-    if (this.#waiterCount >= waiterCountMax) {
-      throw new RequestError("overloaded", "Too many requests wait for a JWT check; retry later");
+    const pending = this.#pending.get(jwt);
+    if (pending === undefined) {
+      if (this.#pending.size >= pendingCountMax) throw tooManyWaiters();
+      const verified = this.#verify(jwt).finally(() => this.#pending.delete(jwt));
+      this.#pending.set(jwt, verified);
+      return await verified;
     }
-    this.#waiterCount++;
-    try {
-      await this.#pending.getOrInsertComputed(
-        jwt,
-        () => this.#verify(jwt).finally(() => this.#pending.delete(jwt)),
-      );
-    } finally {
-      this.#waiterCount--;
-    }
+    const kind = this.#entryOf(`Bearer ${jwt}`) === undefined ? "new" : "cached";
+    if (this.#waiterCounts[kind] >= waiterCountMax) throw tooManyWaiters();
+    this.#waiterCounts[kind]++;
+    await pending.finally(() => this.#waiterCounts[kind]--);
+  }
+
+  #entryOf(authorization: string): CachedLogin | undefined {
+    const entry = this.#entries.get(authorization.slice(-keyLength));
+    return entry?.authorization === authorization ? entry : undefined;
   }
 
   async #verify(jwt: string): Promise<void> {
     const authorization = `Bearer ${jwt}`;
     const key = authorization.slice(-keyLength);
-    const found = this.#entries.get(key);
-    const known = found?.authorization === authorization ? found : undefined;
+    const known = this.#entryOf(authorization);
     const login = await this.#verifier.verify(jwt, known !== undefined);
     if (known !== undefined) this.#drop(key);
     if ("code" in login) throw new RequestError(login.code, login.message, login.details);
@@ -148,4 +153,8 @@ export class JwtLogins {
     this.#length -= this.#entries.get(key)?.authorization.length ?? 0;
     this.#entries.delete(key);
   }
+}
+
+function tooManyWaiters(): RequestError {
+  return new RequestError("overloaded", "Too many requests wait for a JWT check; retry later");
 }

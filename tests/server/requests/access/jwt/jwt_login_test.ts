@@ -66,6 +66,26 @@ Deno.test("a JWT acts as its rule's token on every interface, and never as a roo
   await rejects(pod.http("GET /v1/kv/app/a"), /unauthorized/);
 });
 
+Deno.test("a tenant cannot capture a rule by issuing a token with its name", async () => {
+  await using issuer = new MockIssuer();
+  await using nodes = new Nodes();
+  const { root } = await nodes.start({ jwtIssuersFile: fileOf(nodes, [issuer.entry()]) });
+  const create = (by: Caller, name: string, right: object) =>
+    by.http("POST /v1/admin/tokens", { body: { name, rights: [right] } });
+  const administrator = async (name: string, scope: object): Promise<Caller> =>
+    new Caller(root.url, (await create(root, name, { ...scope, can: "admin" })).token);
+  const tenant = await administrator("tenant", { prefix: "tenant/" });
+  const operator = await administrator("operator", { all: true });
+  const pod = new Caller(root.url, issuer.sign());
+  const own = await create(operator, "app", { prefix: "app/", can: "write" });
+  await pod.http("PUT /v1/kv/app/a", { body: 1 });
+
+  await root.http(`DELETE /v1/admin/tokens/${own.id}`);
+  const foreign = await create(tenant, "app", { prefix: "tenant/", can: "write" });
+  await new Caller(root.url, foreign.token).http("PUT /v1/kv/tenant/a", { body: 1 });
+  await rejects(pod.http("GET /v1/kv/tenant/a"), /unauthorized.*a tenant has issued/);
+});
+
 Deno.test("streams end with their JWT, and the client and the CLI follow a token file", async () => {
   await using issuer = new MockIssuer();
   await using nodes = new Nodes();

@@ -190,6 +190,50 @@ Deno.test("a flood of forged JWTs is limited, and locks out no cached JWT or oth
   equal(scene.readCount, readCount + 1);
 });
 
+Deno.test("requests that wait for a silent issuer lock out no cached JWT or other issuer", async () => {
+  await using issuer = new MockIssuer();
+  await using other = new MockIssuer();
+  const scene = new Scene(issuer, other);
+  const { logins } = scene;
+  await scene.pass(1);
+  const known = issuer.sign();
+  await logins.verify(known);
+  await scene.pass(61_000);
+  scene.silentIssuers.add(issuer.url);
+  issuer.rotate();
+  const unknown = issuer.sign();
+  const flood = Array.from(
+    { length: 5_000 },
+    () => logins.verify(unknown).catch(({ code }) => code),
+  );
+  equal(await flood[4_999], "overloaded");
+  await Promise.all([known, known, other.sign()].map((jwt) => logins.verify(jwt)));
+  const codes = await scene.until(Promise.all(flood));
+  equal(codes.filter((code) => code === "no_leader").length, 1 + 4_096);
+});
+
+Deno.test("verifications are bounded while the verifier's thread does not respond", async () => {
+  const verify = (): Promise<never> => new Promise(() => {});
+  const logins = new JwtLogins({ verify }, new ManualClock({ startMs: 0 }));
+  for (let count = 0; count < 8_192; count++) logins.verify(`${count}`);
+  await rejects(logins.verify("another"), { code: "overloaded" });
+});
+
+Deno.test("a cached JWT expires when the wall clock is stepped past its expiry", async () => {
+  let nowMicros = 0;
+  const login = { issuer: "i", subject: "s", tokenName: "app", endsAtMicros: 30e6 };
+  const logins = new JwtLogins(
+    { verify: () => Promise.resolve(login) },
+    { monotonicMs: () => 0, wallMicros: () => nowMicros },
+  );
+  await logins.verify("jwt");
+  nowMicros = login.endsAtMicros - 1;
+  ok(logins.find("Bearer jwt", 0));
+  nowMicros++;
+  equal(logins.find("Bearer jwt", 0), undefined);
+  await rejects(logins.verify("jwt"), /has expired/);
+});
+
 Deno.test("the cache is bounded by count and size, and concurrent requests share a verification", async () => {
   for (const [length, keptCount] of [[100, 10_000], [8_185, 1_024]]) {
     let verifiedCount = 0;
