@@ -87,6 +87,7 @@ export interface ServedRoute {
   readonly operation: string;
   readonly path: string;
   readonly headers?: readonly string[];
+  readonly isNeverShed?: boolean;
 }
 
 /** Reads data that the request was authorized to read, and calls `warn` with what it finds. */
@@ -188,6 +189,8 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   route: ServedRoute | undefined;
   isCancelled = false;
   runningId: string | undefined;
+  /** Its shape as text, once `touched` has been dropped. */
+  shapeText: string | undefined;
   /** Its index in `RunningRequests`, or -1. */
   runningIndex = -1;
   /** The version that its snapshot keeps readable. */
@@ -270,9 +273,12 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
     );
   }
 
-  /** True if it was cancelled, and can stop at any point because it changes nothing. */
+  /**
+   * True if it was cancelled, and can stop at any point because it changes nothing. A lease renewal counts as a read,
+   * but it has an effect, and its client would give up the lease.
+   */
   get isInterrupted(): boolean {
-    return this.isCancelled && this.isRead;
+    return this.isCancelled && this.isRead && this.route?.isNeverShed !== true;
   }
 
   /** @throws {RequestError} `cancelled` if it is interrupted. */
@@ -283,7 +289,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   /** Marks it as cancelled. A read loses its admission slot and its time, and stops at its next step. */
   cancel(): void {
     this.isCancelled = true;
-    if (!this.isRead) return;
+    if (!this.isInterrupted) return;
     this.resources.leaveAdmission();
     this.deadlineMs = Math.min(this.deadlineMs, this.context.clock.monotonicMs());
   }

@@ -336,7 +336,10 @@ export class RequestMemory implements Disposable {
    */
   stream(pieces: Iterator<Piece>, sizeBytes: number): ReadableStream<Piece> {
     const { context: { clock, config }, timeouts, memory: { responses } } = this.#host;
-    const { caller: { tenant }, isRefusable, delivery, activity } = this.#request;
+    const { caller: { tenant }, isRefusable, delivery } = this.#request;
+    let { activity } = this.#request;
+    // A request that has outlasted its cancellation reports its result. Only another one breaks that off.
+    if (activity?.isInterrupted === false) activity.isCancelled = false;
     const reservations = this.#responseReservations();
     // Without a memory limit, nothing else bounds the responses that were admitted together.
     const isExcessive = responses.reserved.usedBy(tenant) > 2 * config.answerSizeBytesInFlightMax;
@@ -366,6 +369,7 @@ export class RequestMemory implements Disposable {
     const end = (): void => {
       // The runtime may keep the stream.
       pieces = [].values();
+      activity = undefined;
       timeouts.remove(reading);
       ofTenant.resize(0);
     };
@@ -374,7 +378,9 @@ export class RequestMemory implements Disposable {
         start(controller): void {
           reading = {
             kind: "answer",
-            activity,
+            get activity(): Activity | undefined {
+              return activity;
+            },
             bufferedBytes: sizeBytes,
             get endsAtMs(): number {
               const isInTheWay = responses.hasWaiters &&

@@ -113,6 +113,8 @@ export class RequestResources implements Applicant, BodyOwner {
   waitedMs: number = zeroMs;
   /** Sees the body before admission, and may change `workload` and `needsNoLeader`. It must not throw. */
   classify: ((body: Uint8Array) => void) | undefined;
+  /** Set by `held`. */
+  hasHeldResponse = false;
   /** Set during `wait`. */
   awaited: WaitReason | undefined;
   // `Applicant` describes these four.
@@ -618,6 +620,7 @@ export class RequestResources implements Applicant, BodyOwner {
   /** Returns a large body as a stream that counts until the client has read it. @throws {RequestError} */
   held(bytes: Uint8Array, gzip?: GzipPieces): ReadableStream<Uint8Array<ArrayBuffer>> {
     const { uncountedBytes } = this.#pools.admission.memory.plan;
+    this.hasHeldResponse = true;
     return this.memory.stream(piecesOf(bytes, uncountedBytes, gzip), bytes.length);
   }
 }

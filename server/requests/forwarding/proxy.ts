@@ -145,7 +145,7 @@ export class Proxy {
     const troubles = new Set<string>();
     const passed: Passed = { traits, exchange, body, name, effect, troubles, isInDoubt: false };
     // This node can cancel a request only between its attempts.
-    const isCancelled = () => exchange.isCancelled && (isReadOnly || waitMs > 0);
+    const isCancelled = () => exchange.isInterrupted || (exchange.isCancelled && waitMs > 0);
     const isClosing = () => closing.aborted || request.signal.aborted || isCancelled();
     this.#counts.forwardedCount++;
     let attemptCount = 0;

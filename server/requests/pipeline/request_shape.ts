@@ -62,7 +62,8 @@ export function shapeText({ pattern, detail }: Shape): string {
 
 /** Returns the readable shape of a request that the pipeline serves. */
 export function shapeTextOf(exchange: Exchange): string {
-  return exchange.route === undefined ? "" : shapeText(shapeOf(exchange.route, exchange));
+  const { route } = exchange;
+  return exchange.shapeText ?? (route === undefined ? "" : shapeText(shapeOf(route, exchange)));
 }
 
 /** Returns the shape for diagnostic logs. Keys are a `*`, because any segment may be a secret or a person's name. */

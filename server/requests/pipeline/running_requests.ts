@@ -10,6 +10,7 @@
  * @module
  */
 import { cancelledError } from "../access/activity.ts";
+import type { Authenticator } from "../access/authenticator.ts";
 import type { AdmissionController } from "../admission/controller.ts";
 import type { WorkerContext } from "../context/context.ts";
 import { CursorActivity, cursorNameOf } from "../exchange/cursor_activity.ts";
@@ -29,7 +30,7 @@ import {
 /** Selects the work that meets all its conditions. */
 export interface RunningFilter {
   readonly id?: string;
-  /** The ID or the name of a token. */
+  /** The ID of a token or, if none has this ID, its name. */
   readonly token?: string;
   /** The ID of a token that may see only its own work. */
   readonly callerId?: string;
@@ -61,6 +62,7 @@ export interface RunningHost {
   readonly context: WorkerContext;
   readonly timeouts: Timeouts;
   readonly admission: AdmissionController;
+  readonly authenticator: Pick<Authenticator, "named">;
   nextRequestId(): string;
 }
 
@@ -103,7 +105,8 @@ export class RunningRequests {
   answer({ filter, limit, cancels, watchPins: pins }: RunningQuestion): RunningAnswer {
     const nowMs = this.#host.context.clock.monotonicMs();
     const watchPins = new Map(pins);
-    const selected = this.#all().filter((one) => matches(one, filter, nowMs))
+    const exact = this.#preferringId(filter);
+    const selected = this.#all().filter((one) => matches(one, exact, nowMs))
       .sort((left, right) => left.activity.startedAtMs - right.activity.startedAtMs);
     const { idle = [], active = [] } = Object.groupBy(
       selected,
@@ -139,6 +142,16 @@ export class RunningRequests {
     if (cancelled.size > 0 && cancelled.has(cursorNameOf(callerId, leaseId))) {
       throw cancelledError();
     }
+  }
+
+  /** The name of one token may be the ID of another, for example of a root token. */
+  #preferringId(filter: RunningFilter): RunningFilter {
+    const { token, callerId } = filter;
+    if (token === undefined || callerId !== undefined) return filter;
+    const { authenticator, context: { cluster } } = this.#host;
+    const isId = authenticator.named(token)?.id === token ||
+      cluster.access.tokens.some(({ id }) => id === token);
+    return isId ? { ...filter, callerId: token } : filter;
   }
 
   #cancel(selected: readonly Running[]): void {

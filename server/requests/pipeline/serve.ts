@@ -62,6 +62,7 @@ import {
   whenFirstCopyEnds,
 } from "./first_copy_guard.ts";
 import { RequestRecorder } from "./request_recorder.ts";
+import { shapeTextOf } from "./request_shape.ts";
 import { admitOnSecondary, roleRefusalOf, showsData, stateRole } from "./role_guard.ts";
 import { RunningRequests } from "./running_requests.ts";
 import { foreignSessionOf } from "./session_guard.ts";
@@ -336,6 +337,7 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     else this.#listUntil(exchange, exchange.lateStatus);
     if (--this.#inWorkCount === 0) this.#idle?.resolve();
     this.recorder.record(route, exchange, status, nowMs);
+    if (exchange.resources.hasHeldResponse) dropMessages(exchange);
     return response;
   }
 
@@ -390,6 +392,12 @@ function responseAfterCancellation(
   if (!exchange.isInterrupted || exchange.lateStatus !== undefined) return response;
   response.body?.cancel().catch(() => {});
   return errorResponse(route, exchange, cancelledError());
+}
+
+/** An unread response stays listed with its request. No pool counts the values that it was made of. */
+function dropMessages(exchange: Exchange): void {
+  exchange.shapeText = shapeTextOf(exchange);
+  exchange.asked = exchange.answered = exchange.touched = undefined;
 }
 
 function readHeaders(route: RouteDescription, exchange: Exchange): void {
