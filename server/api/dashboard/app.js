@@ -237,7 +237,8 @@ function App() {
         overview && isAllowed
           ? htm`<${Boundary} key=${place.name}>
         <${places[place.name]} place=${place} who=${who} isAdmin=${isAdmin}
-          overview=${problem ? { ...overview, isOutdated: true } : overview} say=${say} />
+          overview=${problem ? { ...overview, isOutdated: true } : overview} say=${say}
+          refreshOverview=${refresh} />
       <//>`
           : !isLocked && htm`<h1 class="hidden">${titleOf(place.name)}</h1>`
       }

@@ -7,6 +7,7 @@ export { default as "app.js" } from "./app.js" with { type: "text" };
 export { default as "core/actions.js" } from "./core/actions.js" with { type: "text" };
 export { default as "core/ask.js" } from "./core/ask.js" with { type: "text" };
 export { default as "core/changes.js" } from "./core/changes.js" with { type: "text" };
+export { default as "core/commands.js" } from "./core/commands.js" with { type: "text" };
 export { default as "core/diff.js" } from "./core/diff.js" with { type: "text" };
 export { default as "core/download.js" } from "./core/download.js" with { type: "text" };
 export { default as "core/draft.js" } from "./core/draft.js" with { type: "text" };

@@ -32,7 +32,7 @@ export async function showComparison(io: CliIo, options: ServerVerbOptions): Pro
     io,
     [
       ...["node", "leads", "busiest thread", "memory", "disk read, written", "sync"],
-      ...["reads/s", "p99", "writes/s", "p99", "lock waits/s"],
+      ...["reads/s", "p99", "writes/s", "p99", "lock waits/s", "failed checks/s"],
     ],
     nodes.map((node) => [
       `${node.name}${node.findings.length > 0 ? " (!)" : ""}`,
@@ -48,6 +48,7 @@ export async function showComparison(io: CliIo, options: ServerVerbOptions): Pro
       ...[node.reads, node.writes]
         .flatMap((one) => [shown(one?.perSecond, rateText), shown(one?.p99Ms, msText)]),
       shown(node.locks?.waitsPerSecond, rateText),
+      shown(node.locks?.failedChecksPerSecond, rateText),
     ]),
   );
   if (nodes.every(({ findings }) => findings.length === 0)) await io.write(`${visible(summary)}\n`);

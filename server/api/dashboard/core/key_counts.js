@@ -34,10 +34,11 @@ export async function countKeys(range) {
 export const recountPauseMs = ({ tookMs, isLowerBound = false, openCount }) =>
   Math.max(isLowerBound ? lowerBoundRecountMsMin : recountMsMin, tookMs * openCount / busyRatioMax);
 
-/** Returns `{ count, isLowerBound }`, `{ problem }`, or `{}` until the first result. With `isLive` it recounts. */
+/** Returns `{ count, isLowerBound }`, `{ problem }`, or `{}` until the first result. With `isLive` it recounts. A null range is not counted. */
 export function useKeyCount(range, isLive) {
   const [state, setState] = useState({ range: null });
   useEffect(() => {
+    if (range === null) return;
     let timer, last, isOver = false;
     const turn = async () => {
       if (isOver) return;

@@ -40,7 +40,7 @@ export function groupProblems(problems, archives) {
 const severityOf = (problems, ...codes) =>
   problems.find(({ code }) => codes.includes(code))?.severity ?? "plain";
 
-/** `counted` is a count or its first page, and `statistics` the planner's estimate. Either may be missing. */
+/** `counted` is a count or a lower bound, and `statistics` the planner's estimate. Either may be missing. */
 function dataSize({ counted, statistics }) {
   const say = (answer, detail) => ({
     question: "Data",
@@ -50,7 +50,7 @@ function dataSize({ counted, statistics }) {
     detail,
   });
   if (!counted && !statistics) return say("Unknown", "not counted");
-  const isExact = counted && !counted.cursor;
+  const isExact = counted && !counted.isLowerBound;
   const keyCount = isExact
     ? counted.count
     : Math.max(counted?.count ?? 0, statistics?.entries ?? 0);
@@ -116,7 +116,7 @@ function diskFill({ nodes, problems }) {
   };
 }
 
-function isBackupGood({ backupVerdict: verdict = missingVerdict, problems }) {
+function isBackupGood({ backupVerdict: verdict = missingVerdict, problems, standby }) {
   const say = (answer, tone, detail) => ({
     question: "Backup",
     place: "backups",
@@ -124,6 +124,9 @@ function isBackupGood({ backupVerdict: verdict = missingVerdict, problems }) {
     tone,
     detail,
   });
+  if (verdict === null && standby) {
+    return say("After promotion", "plain", "a standby takes no backups");
+  }
   if (verdict === null) return say("Not configured", "warning", "start with --archive URL");
   const tone = verdict.state === "healthy" ? "plain" : toneOf(verdict);
   return say(

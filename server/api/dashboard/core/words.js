@@ -55,7 +55,7 @@ export function duration(ms) {
 export function ago(time, now = Date.now()) {
   if (!isKnown(time)) return unknown;
   const age = now - new Date(time).getTime();
-  return age < 2 * SECOND ? "now" : `${duration(age)} ago`;
+  return age < 2 * SECOND ? "just now" : `${duration(age)} ago`;
 }
 
 function format(time, options) {
@@ -143,7 +143,9 @@ export function tellJob(
   return {
     title,
     part,
-    detail: `${percent(part)}, about ${duration(spentMs / part - spentMs)} left`,
+    detail: part === 1
+      ? "finishing"
+      : `${percent(part)}, about ${duration(spentMs / part - spentMs)} left`,
   };
 }
 
@@ -247,6 +249,9 @@ export const tone = ({ kind, term }) =>
 export const shellWord = (text) =>
   /^[\w/.:=+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 
-/** Text with its control characters as escapes: the keys of Deno KV have some. */
+/** Control characters, which Deno KV's keys have, and characters that are invisible or reverse the text after them. */
+const hiddenCharacters = /[\p{Cc}\u00ad\u200b\u2060\ufeff\u202a-\u202e\u2066-\u2069]/gu;
+
+/** Returns text with its hidden characters as escapes. */
 export const visible = (text) =>
-  text.replace(/\p{Cc}/gu, (one) => `\\u{${one.charCodeAt(0).toString(16)}}`);
+  text.replace(hiddenCharacters, (one) => `\\u{${one.charCodeAt(0).toString(16)}}`);

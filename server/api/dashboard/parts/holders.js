@@ -69,8 +69,16 @@ function Remedies({ holders, blocks, refresh }) {
 
 export function Holders() {
   const { value, refresh } = useAnswer("/v1/admin/holders", 5_000);
+  const hasClients = value?.holders.some(({ kind }) => clientKinds.includes(kind));
+  const { value: issued } = useAnswer(hasClients ? "/v1/admin/tokens" : null, 30_000);
   if (value === undefined) return null;
-  const { holders, missingNodes } = value;
+  const { missingNodes } = value;
+  // A client's pin has the ID of its token, and the other pages show the name.
+  const names = new Map(issued?.tokens.map(({ id, name }) => [id, name]));
+  const holders = value.holders.map((one) => ({
+    ...one,
+    owner: names.get(one.owner) ?? one.owner,
+  }));
   const showBlocking = ({ blocks }) =>
     blocks === "yes" ? htm`<b>yes</b>` : htm`<span class="soft">${blocks}</span>`;
   const columns = [

@@ -33,10 +33,11 @@ function whyNoTransfer({ name, role, draining, leadsCount, shardCount }, { metaL
   if (leadsCount === shardCount && name === metaLeader) return "It is already the leader";
 }
 
-export function NodeActions({ node, overview, isAdmin }) {
+export function NodeActions({ node, overview, isAdmin, refresh }) {
   const { name } = node;
   const isOff = !isAdmin || overview.isOutdated === true;
-  const change = (verb, json, text) => (send) => order(send, verb, json).then(() => text);
+  const change = (verb, json, text) => (send) =>
+    order(send, verb, json).then(() => text).finally(refresh);
   const whyNot = whyNoTransfer(node, overview);
   return htm`
     <${Action} disabled=${isOff || !node.alive || whyNot !== undefined} title=${whyNot}
@@ -44,6 +45,6 @@ export function NodeActions({ node, overview, isAdmin }) {
     <${Action} disabled=${isOff || !node.alive} run=${
       node.draining
         ? change("undrain", { name }, `${name} is no longer drained`)
-        : (send) => drain(send, name)
+        : (send) => drain(send, name).finally(refresh)
     }>${node.draining ? "Undrain" : "Drain"}<//>`;
 }

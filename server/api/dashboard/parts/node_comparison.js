@@ -76,6 +76,7 @@ const columns = [
   figures("Writes/s", ({ writes }) => rate(writes?.perSecond)),
   figures("Write p99", marked(["slow_writes"], ({ writes }) => duration(writes?.p99Ms))),
   figures("Lock waits/s", ({ locks }) => rate(locks?.waitsPerSecond)),
+  figures("Failed checks/s", ({ locks }) => rate(locks?.failedChecksPerSecond)),
 ];
 
 /** An old response keeps its figures, but its verdict is withdrawn. */

@@ -110,16 +110,30 @@ const contendedColumns = [
   figures("Lock waits/s", (key) => rate(key.lockWaitsPerSecond)),
 ];
 
+const hotCountMax = 100;
+const useHotKeys = () => useAnswer(`/v1/hot?limit=${hotCountMax}`, 5000);
+
+const HotListing = ({ rows, ...rest }) => htm`
+    <${ShortListing} rows=${rows} nameOf=${nameOf} ...${rest} />
+    ${rows?.length === hotCountMax && remark(`Only the first ${hotCountMax} are listed.`)}`;
+
+/** The contended keys of some shards, by their IDs. */
+export function ContendedKeys({ shardIds }) {
+  const { value, problem } = useHotKeys();
+  const rows = shardIds && value?.contended.filter(({ shard }) => shardIds.includes(shard));
+  return htm`<${HotListing} problem=${problem} rows=${rows} columns=${contendedColumns} />`;
+}
+
 /** The node leaves out the keys that the token may not read. */
 export function HotKeys() {
-  const { value, problem } = useAnswer("/v1/hot?limit=5", 5000);
+  const { value, problem } = useHotKeys();
   const section = (title, rows, columns) =>
     rows?.length > 0 && htm`<${Section} title=${title}>
-      <${Listing} rows=${rows} columns=${columns} nameOf=${nameOf} />
+      <${HotListing} rows=${rows} columns=${columns} />
     <//>`;
   return htm`<${Section} title="Hot keys" end="last 30 s, sampled">
       ${value?.isCut && htm`<p class="soft small">Filtered by token permissions</p>`}
-      <${Listing} problem=${problem} rows=${value?.keys} columns=${hotColumns} nameOf=${nameOf}
+      <${HotListing} problem=${problem} rows=${value?.keys} columns=${hotColumns}
         empty=${remark("No key stands out.")} />
     <//>
     ${section("Hot prefixes", value?.prefixes, prefixColumns)}

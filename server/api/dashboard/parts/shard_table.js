@@ -13,6 +13,9 @@ import { figures } from "./table.js";
 export const allShardsPath = "/v1/shards?order=worst&limit=1024";
 const rowCountMax = 20;
 
+export const replicaOn = (node, { replicas }) =>
+  replicas.find((copy) => (copy.machine ?? copy.node) === node);
+
 const states = {
   ok: ["healthy", "soft"],
   short: ["replica down", "warning"],
@@ -61,7 +64,7 @@ export function ShardTable({ answer: { value, problem }, node, isOutdated }) {
   const all = value?.shards.map((shard) => ({
     ...shard,
     state: isOutdated || problem ? "unknown" : shard.state,
-    own: shard.replicas.find((copy) => (copy.machine ?? copy.node) === node),
+    own: replicaOn(node, shard),
   })).filter(({ own }) => node === undefined || own);
   const rows = isExpanded ? all : all?.slice(0, rowCountMax);
   const isCut = rows?.length < all?.length;

@@ -5,9 +5,10 @@
  */
 import { htm, useState } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
-import { gather, many, tellJob } from "../core/words.js";
+import { count, gather, many, tellJob } from "../core/words.js";
 import { Events } from "../parts/events.js";
 import { Headline, Section } from "../parts/heading.js";
+import { remark } from "../parts/listing.js";
 import { Load } from "../parts/load.js";
 import { Bar } from "../parts/node_table.js";
 import { HotKeys, Requests } from "../parts/requests.js";
@@ -15,7 +16,9 @@ import { Running } from "../parts/running.js";
 import { FailureChart, leaderMarks, useSeries } from "../parts/series.js";
 
 const endedCountMax = 3;
-const shortEventCount = 10, eventCountMax = 200;
+const shortEventCount = 10;
+/** The most that the API returns. */
+const eventCountMax = 1_000, jobCountMax = 100;
 
 function Job({ job }) {
   const { title, part, detail } = tellJob(job);
@@ -26,13 +29,30 @@ function Job({ job }) {
   </div>`;
 }
 
+function JobSection({ jobs, shortCount }) {
+  const [isWhole, setWhole] = useState(false);
+  const shown = isWhole ? jobs : jobs.slice(0, shortCount);
+  return htm`<${Section} title="Manually started jobs"
+    end=${shown.length === jobCountMax && `the newest ${jobCountMax}`}>
+    ${shown.map((job) => htm`<${Job} key=${job.id} job=${job} />`)}
+    ${
+      shown.length < jobs.length &&
+      htm`<button class="bare" onClick=${() => setWhole(true)}>Show older jobs</button>`
+    }
+  <//>`;
+}
+
 function EventSection({ events }) {
   const [isWhole, setWhole] = useState(false);
   return htm`<${Section} title="Events" end="outages, elections, membership and backups">
-    <${Events} events=${events} most=${isWhole ? eventCountMax : shortEventCount} isLong />
+    <${Events} events=${events} most=${isWhole ? Infinity : shortEventCount} isLong />
     ${
       !isWhole && gather(events).length > shortEventCount &&
       htm`<button class="bare" onClick=${() => setWhole(true)}>Show older events</button>`
+    }
+    ${
+      isWhole && events.length === eventCountMax &&
+      remark(`These are the newest ${count(eventCountMax)} events.`)
     }
   <//>`;
 }
@@ -40,7 +60,7 @@ function EventSection({ events }) {
 export function Activity({ place, isAdmin }) {
   const { value: { jobs } = { jobs: [] } } = useAnswer(isAdmin ? "/v1/admin/jobs" : null, 1000);
   const { value: { events } = { events: [] } } = useAnswer(
-    isAdmin ? "/v1/events?limit=1000" : null,
+    isAdmin ? `/v1/events?limit=${eventCountMax}` : null,
     5000,
   );
   const series = useSeries();
@@ -72,12 +92,7 @@ export function Activity({ place, isAdmin }) {
       <div class="stack"><${HotKeys} /></div>
     </div>
     ${
-      jobs.length > 0 && htm`<${Section} title="Manually started jobs">
-      ${
-        jobs.slice(0, runningCount + endedCountMax).map((job) =>
-          htm`<${Job} key=${job.id} job=${job} />`
-        )
-      }
-    <//>`
+      jobs.length > 0 &&
+      htm`<${JobSection} jobs=${jobs} shortCount=${runningCount + endedCountMax} />`
     }`;
 }

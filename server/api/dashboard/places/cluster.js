@@ -29,14 +29,14 @@ function Fleet({ nodes }) {
     </div>`);
 }
 
-function describe({ node, nodes, shards, metaLeader, isOutdated }, leaders) {
+function describe({ node, nodes, shards, metaLeader, canWrite, isOutdated }, leaders) {
   if (isOutdated) {
     return `The state is unknown, because ${node} does not respond. The figures are out of date.`;
   }
   return `${many(nodes.length, "node")} ${nodes.length === 1 ? "stores" : "store"} ` +
     `${many(shards.count, "shard")}, ${many(shards.copies, "replica")} each. ` +
     `Metadata leader: ${metaLeader ?? "none"}.` +
-    (leaders ? ` Shard leaders are ${leaders.layout}: ${leaders.reason}.` : "");
+    (leaders && canWrite ? ` Shard leaders are ${leaders.layout}: ${leaders.reason}.` : "");
 }
 
 function AllNodes({ overview, missingName }) {
@@ -65,9 +65,10 @@ function AllNodes({ overview, missingName }) {
     </div>`;
 }
 
-export function Cluster({ place, overview, isAdmin }) {
+export function Cluster({ place, overview, isAdmin, refreshOverview }) {
   const node = overview.nodes.find(({ name }) => name === place.rest);
   return node
-    ? htm`<${NodePage} key=${node.name} node=${node} overview=${overview} isAdmin=${isAdmin} />`
+    ? htm`<${NodePage} key=${node.name} node=${node} overview=${overview} isAdmin=${isAdmin}
+      refresh=${refreshOverview} />`
     : htm`<${AllNodes} overview=${overview} missingName=${place.rest} />`;
 }

@@ -6,6 +6,7 @@
  */
 import { ask, keyPath, queryOf, serverNow } from "../core/ask.js";
 import { isEditable } from "../core/changes.js";
+import { cliCommand } from "../core/commands.js";
 import { useDraft } from "../core/draft.js";
 import { toEditor } from "../core/editing.js";
 import { tupleOf } from "../../../formats/tuples.js";
@@ -20,7 +21,7 @@ import { htm, useEffect, useState } from "../core/view.js";
 import { ago, clock, duration } from "../core/words.js";
 import { failureText, isConcurrent, restoredTtlMs, ttlText } from "../core/writes.js";
 import { Action } from "../parts/action.js";
-import { Command } from "../parts/command.js";
+import { Command, Credentials } from "../parts/command.js";
 import { ConflictNotice } from "../parts/conflicts.js";
 import { TtlForm, ValueForm } from "../parts/key_forms.js";
 import { SearchBox, SearchResults } from "../parts/key_search.js";
@@ -260,16 +261,19 @@ const moments = {
 };
 
 /** Shown without a key: the way to one, and to keys that are deleted. */
-function Hint({ at, say }) {
+function Hint({ at, canRestore, say }) {
   const move = (time) => go("keys", "", { at: time && new Date(time).toISOString() });
   if (at !== null) {
-    const command = `ankylo restore --prefix PREFIX/ --to ${new Date(at).toISOString()}`;
+    const command = cliCommand(`restore --prefix PREFIX/ --to ${new Date(at).toISOString()}`);
     return htm`<div class="nothing">
       <p><b class="then">Showing keys as of ${ago(at)}.</b>
         <button class="bare" data-key="n"
           onClick=${() => move(null)}>Back to now <kbd>N</kbd></button></p>
-      <p>Select a key to restore it, or restore all keys with a prefix:</p>
+      ${
+        canRestore && htm`<p>Select a key to restore it, or restore all keys with a prefix:</p>
       <${Command} say=${say} text=${command} />
+      <${Credentials} />`
+      }
     </div>`;
   }
   return htm`<div class="nothing">
@@ -307,7 +311,7 @@ export function Keys({ place, who, isAdmin, overview, say }) {
     ${!name && htm`<h1 class="hidden">Keys</h1>`}
     ${
       isAlone && htm`<p class="notice">
-      There is no leader, so this data is read locally from ${overview.node} and may be stale.
+      The cluster cannot accept writes, so this data is read locally from ${overview.node} and may be stale.
     </p>`
     }
     ${
@@ -340,7 +344,10 @@ export function Keys({ place, who, isAdmin, overview, say }) {
         : place.query.search
         ? htm`<${SearchResults} key=${`${listedAt} ${place.query.search}`} search=${place.query.search}
         at=${listedAt} isAlone=${isAlone} who=${who} />`
-        : htm`<${Hint} at=${listable.time ?? null} say=${say} />`
+        : htm`<${Hint} at=${listable.time ?? null} canRestore=${
+          !overview.standby && maySome(who, "write")
+        }
+        say=${say} />`
     }
   </div>`;
 }

@@ -13,7 +13,8 @@ import { link, remark } from "../parts/listing.js";
 import { NodeActions } from "../parts/node_actions.js";
 import { Findings, rate, ThreadBar } from "../parts/node_comparison.js";
 import { Bar, DiskBar } from "../parts/node_table.js";
-import { allShardsPath, ShardTable } from "../parts/shard_table.js";
+import { ContendedKeys } from "../parts/requests.js";
+import { allShardsPath, replicaOn, ShardTable } from "../parts/shard_table.js";
 import { figures, Table } from "../parts/table.js";
 
 const byName = ({ name }) => name;
@@ -109,19 +110,20 @@ function Requests({ load: { reads, writes, admission } }) {
   <//>`;
 }
 
-function Contention({ locks }) {
+function Contention({ locks, shardIds }) {
   const rows = [
     ["Lock waits/s", rate(locks.waitsPerSecond)],
     ["Locked keys", count(locks.lockedKeyCount)],
     ["Aborted attempts/s", rate(locks.abortsPerSecond)],
     ["Failed checks/s", rate(locks.failedChecksPerSecond)],
   ];
-  return htm`<${Section} title="Lock contention" end=${link("Contended keys", "#/activity")}>
+  return htm`<${Section} title="Lock contention">
     <${Facts} rows=${rows} />
+    <${ContendedKeys} shardIds=${shardIds} />
   <//>`;
 }
 
-function Figures({ load, space, windowMs }) {
+function Figures({ load, space, windowMs, shardIds }) {
   const { cpu, memory, disk, reads, locks, version } = load;
   const scope = memory
     ? `Rates and latencies cover the last ${duration(windowMs)}.`
@@ -132,7 +134,7 @@ function Figures({ load, space, windowMs }) {
       ${cpu && htm`<${Cpu} cpu=${cpu} />`}
       ${reads && htm`<${Requests} load=${load} />`}
       ${disk && htm`<${Disk} disk=${disk} space=${space} />`}
-      ${locks && htm`<${Contention} locks=${locks} />`}
+      ${locks && htm`<${Contention} locks=${locks} shardIds=${shardIds} />`}
       ${memory && htm`<${Memory} memory=${memory} />`}
     </div>`;
 }
@@ -151,13 +153,16 @@ function describe(node, { load, isCurrent }) {
   ].filter(Boolean).join(" ");
 }
 
-export function NodePage({ node, overview, isAdmin }) {
+export function NodePage({ node, overview, isAdmin, refresh }) {
   const { name, url } = node, { isOutdated } = overview;
   const { value, problem } = useAnswer(`/v1/nodes?${queryOf({ name })}`, 3000);
   const shards = useAnswer(allShardsPath, 5000);
   // Links to a node stand far down on other pages.
   useLayoutEffect(() => void scrollTo(0, 0), []);
   const load = value?.nodes[0], isCurrent = !isOutdated && !problem;
+  const shardIds = shards.value?.shards.filter((shard) => replicaOn(name, shard)).map(({ id }) =>
+    id
+  );
   return htm`
     <${Headline} title=${name}>${describe(node, { load, isCurrent })}<//>
     <div class="notice plain">
@@ -165,14 +170,15 @@ export function NodePage({ node, overview, isAdmin }) {
       ${link("Running requests", linkTo("activity", "", { node: name }))}
       ${url && link(url, url)}
       <span class="end node-actions">
-        <${NodeActions} node=${node} overview=${overview} isAdmin=${isAdmin} />
+        <${NodeActions} node=${node} overview=${overview} isAdmin=${isAdmin} refresh=${refresh} />
       </span>
     </div>
     ${problem && !isOutdated && htm`<p class="notice">${problem.message}</p>`}
     ${load && isCurrent && htm`<${Findings} nodes=${[load]} />`}
     ${
       load?.state === "up" &&
-      htm`<${Figures} load=${load} space=${node.disk} windowMs=${value.windowMs} />`
+      htm`<${Figures} load=${load} space=${node.disk} windowMs=${value.windowMs}
+        shardIds=${shardIds} />`
     }
     <${ShardTable} answer=${shards} node=${name} isOutdated=${isOutdated} />`;
 }

@@ -5,7 +5,9 @@
  * @module
  */
 import { htm } from "../core/view.js";
-import { queryOf } from "../core/ask.js";
+import { queryOf, token } from "../core/ask.js";
+import { cliCommand, curlCommand, joinCommand } from "../core/commands.js";
+import { useKeyCount } from "../core/key_counts.js";
 import { useAnswer } from "../core/live.js";
 import { placeNames } from "../core/place.js";
 import { maySome } from "../core/rights.js";
@@ -19,7 +21,7 @@ import {
 } from "../core/verdict.js";
 import { count, duration, many, tick } from "../core/words.js";
 import { Chart } from "../parts/chart.js";
-import { Command, withCode } from "../parts/command.js";
+import { Command, Credentials, withCode } from "../parts/command.js";
 import { ConflictNotice } from "../parts/conflicts.js";
 import { Events } from "../parts/events.js";
 import { Section } from "../parts/heading.js";
@@ -69,12 +71,14 @@ function Questions({ overview, who, isAdmin }) {
     isAdmin && overview.canWrite ? "/v1/admin/statistics" : null,
     30_000,
   );
-  const isCounted = overview.canWrite &&
-    (isAdmin ? statistics?.entries < exactCountMax : maySome(who, "read"));
-  const { value: counted } = useAnswer(
-    isCounted ? `/v1/kv?count_only${isAdmin ? "" : "&paged"}` : null,
-    isAdmin ? 30_000 : 0,
+  const isSmall = isAdmin && overview.canWrite && statistics?.entries < exactCountMax;
+  const { value: all } = useAnswer(isSmall ? "/v1/kv?count_only" : null, 30_000);
+  // A limited token gets no estimate, so its keys are counted within a budget, as a folder's are.
+  const own = useKeyCount(
+    !isAdmin && overview.canWrite && maySome(who, "read") ? "prefix=" : null,
+    false,
   );
+  const counted = own.count === undefined ? all : own;
   return htm`<div class="questions">
     ${
       answerQuestions({ ...overview, counted, statistics }).map((
@@ -113,18 +117,14 @@ function Load({ events }) {
 
 /** Commands for what a new cluster still lacks, in place of charts without lines. */
 function FirstSteps({ overview }) {
-  const { peerAddress } = overview.nodes.find(({ name }) => name === overview.node);
-  const names = overview.nodes.map(({ name }) => name);
-  const freeName =
-    names.map((_, index) => `node${index + 2}`).find((name) => !names.includes(name)) ?? "node1";
   const missingCount = 3 -
     overview.nodes.filter(({ role }) => role === "data" || role === "witness").length;
   const steps = [
-    ["Write a key", `curl -X PUT ${location.origin}/v1/kv/greeting -d hello`],
-    ["Keep old versions of some keys for longer", "ankylo retention set settings/ 30d"],
+    ["Write a key", curlCommand(token.read() !== null)],
+    ["Keep old versions of some keys for longer", cliCommand("retention set settings/ 30d")],
     missingCount > 0 && [
       `Tolerate a node failure: start ${many(missingCount, "more node")}, with unique names`,
-      `ankylo serve --join ${peerAddress} --name ${freeName}`,
+      joinCommand(overview),
     ],
     overview.backupVerdict === null && [
       "Enable point-in-time recovery: start with an archive",
@@ -133,6 +133,7 @@ function FirstSteps({ overview }) {
   ].filter(Array.isArray);
   return htm`<${Section} title="First steps">
     ${steps.map(([what, text]) => htm`<p>${what}</p><${Command} text=${text} />`)}
+    <${Credentials} />
   <//>`;
 }
 
@@ -149,7 +150,8 @@ export function Overview({ overview, who, isAdmin }) {
   const { value: map } = useAnswer(ringPath(overview), 5000);
   const { value: happened } = useAnswer(isAdmin ? "/v1/events?limit=100" : null, 5000);
   const events = happened?.events ?? [];
-  const isEmpty = !overview.standby && map?.shards?.every(({ sizeBytes }) => sizeBytes === 0);
+  const isEmpty = isAdmin && !overview.standby &&
+    map?.shards?.every(({ sizeBytes }) => sizeBytes === 0);
   return htm`
     ${
       isAdmin && !overview.standby &&

@@ -10,6 +10,7 @@ import { go } from "../core/place.js";
 import { maySome, rightsInWords } from "../core/rights.js";
 import { htm, useEffect, useLayoutEffect, useState } from "../core/view.js";
 import { warnings } from "../core/warnings.js";
+import { clock } from "../core/words.js";
 import { Field } from "../parts/field.js";
 import { GroupResults } from "../parts/group_results.js";
 import { Headline } from "../parts/heading.js";
@@ -29,9 +30,10 @@ const tightenList = (text = "") =>
 /** Returns the request for the prefix and the conditions of a query, with further parameters. */
 function pathOf(query, parameters) {
   const { where = "" } = query;
+  const consistency = parameters.at ? undefined : query.consistency;
   return `/v1/kv?${
     [
-      queryOf({ prefix: prefixOf(query), ...parameters }),
+      queryOf({ prefix: prefixOf(query), consistency, ...parameters }),
       ...where.split("\n").map(tightenCondition).filter(Boolean).map((where) => queryOf({ where })),
     ].join("&")
   }`;
@@ -104,8 +106,17 @@ function QueryForm({ query, run }) {
   </form>`;
 }
 
+/** A local read of several shards shows the newest version that all of them have reached. */
+const LocalNotice = ({ node, time }) => htm`<p class="notice">
+    The cluster could not accept writes, so these results were read locally from ${node}.${" "}
+    They show the data as of ${clock(time)}, and may lack later writes.
+  </p>`;
+
 /** A query may be expensive, so it runs once and is neither polled nor retried. */
-function Results({ query, run, ...rest }) {
+function Results({ query: given, run, overview, ...rest }) {
+  // Without a leader, a consistent read would wait until it times out.
+  const [isLocal] = useState(!overview.canWrite);
+  const query = { ...given, consistency: isLocal ? "eventual" : undefined };
   const [state, setState] = useState({ isBusy: true });
   const { entries, groups, cursor, overall, isCut, explanation, problem, isBusy } = state;
   const update = (changes) => setState((before) => ({ ...before, ...changes }));
@@ -115,6 +126,7 @@ function Results({ query, run, ...rest }) {
     update({ isBusy: true, problem: undefined });
     try {
       const page = await ask(cursor ? `/v1/kv?${queryOf({ cursor })}` : firstPage, patience);
+      if (isLocal) update({ readAt: Number.parseInt(page.versionstamp.slice(0, 16), 16) / 1_000 });
       const groupsWith = async (where) => {
         const parameters = { group: tightenList(query.group), where, at: page.versionstamp };
         return (await ask(pathOf(query, parameters), patience)).groups;
@@ -141,6 +153,7 @@ function Results({ query, run, ...rest }) {
   };
   useEffect(() => void load(), []);
   return htm`
+    ${state.readAt && htm`<${LocalNotice} node=${overview.node} time=${state.readAt} />`}
     ${
       groups && htm`<${GroupResults} groups=${groups} fields=${fields} overall=${overall}
       isCut=${isCut} />`
@@ -148,7 +161,7 @@ function Results({ query, run, ...rest }) {
     ${
       entries && htm`<${EntryResults} entries=${entries} total=${overall?.count}
       hasMore=${Boolean(cursor)} isCut=${isCut}
-      order=${tightenList(query.order)} sortBy=${(order) => run({ ...query, order })} path=${path}>
+      order=${tightenList(query.order)} sortBy=${(order) => run({ ...given, order })} path=${path}>
       ${cursor && htm`<button disabled=${isBusy} onClick=${load}>Show more</button>`}
     <//>`
     }
@@ -179,7 +192,7 @@ export function Query({ place: { query }, who, isAdmin, overview }) {
       ${
         query.run && (maySome(who, "read", prefixOf(query))
           ? htm`<${Results} key=${`${runCount} ${path}`} query=${query} run=${run} rerun=${rerun}
-          canIndex=${isAdmin && !overview.standby} />`
+          overview=${overview}          canIndex=${isAdmin && !overview.standby} />`
           : htm`<p class="critical"
           role="alert">The token may not read this prefix. It has ${rightsInWords(who)}.</p>`)
       }

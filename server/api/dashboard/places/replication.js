@@ -4,13 +4,14 @@
  * @module
  */
 import { queryOf } from "../core/ask.js";
+import { cliCommand } from "../core/commands.js";
 import { nameOf, showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { linkTo } from "../core/place.js";
 import { may } from "../core/rights.js";
 import { htm } from "../core/view.js";
 import { bytes, count, duration, many, percent } from "../core/words.js";
-import { Command } from "../parts/command.js";
+import { Command, Credentials } from "../parts/command.js";
 import { Conflict } from "../parts/conflicts.js";
 import { Headline, Section } from "../parts/heading.js";
 import { Pages } from "../parts/listing.js";
@@ -57,15 +58,20 @@ const linkColumns = [
   figures("Conflicts", ({ conflicts }) => count(conflicts)),
 ];
 
-function Links({ say }) {
+function Links({ isStandby, say }) {
   const { value, problem } = useAnswer("/v1/admin/links", 2000);
   return htm`<${Section} title="Links" end=${value?.name && `This cluster is ${value.name}`}>
     ${problem && htm`<p class="notice">${problem.message}</p>`}
     ${
       value && (value.links.length > 0
         ? htm`<${Table} columns=${linkColumns} rows=${value.links} nameOf=${({ name }) => name} />`
+        : isStandby
+        ? htm`<p class="soft">There are no links. A standby can add one after its promotion.</p>`
         : htm`<p class="soft">There are no links. To replicate with another cluster, run:</p>
-        <${Command} say=${say} text="ankylo link add west https://west.example:4512 --as east" />`)
+        <${Command} say=${say} text=${
+          cliCommand("link add west https://west.example:4512 --as east")
+        } />
+        <${Credentials} />`)
     }
   <//>`;
 }
@@ -81,7 +87,7 @@ export function Replication({ place, who, isAdmin, overview, say }) {
       When linked clusters write the same key concurrently, one write wins and the other is kept for review.
     <//>
     <div class="stack">
-      ${isAdmin && htm`<${Links} say=${say} />`}
+      ${isAdmin && htm`<${Links} isStandby=${Boolean(overview.standby)} say=${say} />`}
       <${Section} title=${key ? `Conflicts on ${showKey(key)}` : "Conflicts"} end=${end}>
         ${problem && htm`<p class="notice">${problem.message}</p>`}
         ${

@@ -87,7 +87,13 @@ function Rules({ rules, retention }) {
   const showRule = (
     rule,
   ) => (rule.versions ? `the newest ${rule.versions}` : spell(rule.retention));
-  const showPrefix = (rule) => (textOf(rule) ? htm`<code>${textOf(rule)}</code>` : "all others");
+  const showPrefix = (
+    rule,
+  ) => (textOf(rule)
+    ? htm`<code>${textOf(rule)}</code>`
+    : rules.length > 0
+    ? "all others"
+    : "all keys");
   const columns = [
     { title: "Prefix", show: showPrefix },
     { title: "Versions retained", show: showRule },
@@ -125,11 +131,21 @@ function tellVacuum({ droppedCount, droppedBytes, sizeBytesBefore, sizeBytesAfte
   }`;
 }
 
-function Vacuum({ node }) {
+/** A vacuum runs on the node that serves the page, while the page adds up the reclaimable space of all. */
+function Vacuum({ node, nodes }) {
+  const others = nodes.filter(({ name, alive, url, disk }) =>
+    name !== node && alive && url && disk?.reclaimableBytes > 0
+  );
   const [job, follow] = useJob();
   const start = async (send) => follow(await send(vacuumPath, { json: {} }));
   return htm`<div class="deed">
     <${Action} disabled=${job?.state === "running"} run=${start}>Vacuum ${node} now<//>
+    ${
+      others.length > 0 &&
+      htm`<p class="soft small">To vacuum another node, open this page on${
+        others.map(({ name, url }) => htm` <a class="link" href=${`${url}/#/storage`}>${name}</a>`)
+      }.</p>`
+    }
     <div role="status"><${JobStatus} job=${job} tellResult=${tellVacuum} /></div>
   </div>`;
 }
@@ -150,7 +166,10 @@ export function Storage({ overview }) {
       <span><i class="live" />live data</span><span><i class="past" />old versions</span>
       <span><i class="other" />Raft log and other files</span>
     </p>
-    ${nodes.some(({ name }) => name === overview.node) && htm`<${Vacuum} node=${overview.node} />`}
+    ${
+      nodes.some(({ name }) => name === overview.node) &&
+      htm`<${Vacuum} node=${overview.node} nodes=${nodes} />`
+    }
     <div class="stack">
       <${Holders} />
       <div class="columns"><${Prefixes} />${kept && htm`<${Rules} ...${kept} />`}</div>

@@ -43,7 +43,7 @@ Deno.test({
           index === 1 ? ["env", ...Object.entries(disk.env).map((pair) => pair.join("="))] : [],
       });
       stack.defer(() => cluster.remove());
-      const [n1, , n3] = cluster.nodes;
+      const [n1, n2, n3] = cluster.nodes;
       await untilPasses(async () => ok(await n1.takesWrite()));
       // A transfer skips the shards that have no leader yet.
       await untilPasses(async () => {
@@ -195,6 +195,19 @@ Deno.test({
         await inspect(other, "nodes_down");
         await other.evaluate(`location.hash = "#/cluster/n9"`);
         await sees(other, ".notice", "no node named n9");
+      });
+      await test.step("without a quorum, a query reads locally, and no leaders are described", async () => {
+        await using other = await logIn(n3, token);
+        await sees(other, ".headline", "Shard leaders are");
+        await n2.kill();
+        await other.evaluate(`location.hash = "#/overview"`);
+        await sees(other, "h1", "Writes are unavailable");
+        await other.evaluate(`location.hash = "#/query?prefix=app/&run=1"`);
+        await sees(other, ".notice", /read locally from n3.*as of \d/s);
+        await sees(other, "h2", "Plan");
+        await other.evaluate(`location.hash = "#/cluster"`);
+        await sees(other, "h2", "Settings");
+        equal(await other.getByText("Shard leaders are").count(), 0);
       });
       deepEqual(errors, []);
     }),

@@ -42,6 +42,21 @@ Deno.test({
       deepEqual(commands.filter((text) => text.includes("ankylo serve")), []);
     });
 
+    await test.step("Storage links to another node whose space can be reclaimed", async () => {
+      await page.route("**/v1/overview", async (route) => {
+        const json = await (await route.fetch()).json();
+        for (const { name, disk } of json.nodes) {
+          if (disk) disk.reclaimableBytes = name === "node2" ? 1_000 : 0;
+        }
+        await route.fulfill({ json });
+      });
+      await page.goto(`${root.url}/#/storage`);
+      const link = page.locator(".deed").getByRole("link", { name: "node2" });
+      equal(await link.getAttribute("href"), `${second.root.url}/#/storage`);
+      await page.getByRole("cell", { name: "all keys" }).waitFor();
+      await page.unrouteAll({ behavior: "wait" });
+    });
+
     await test.step("a pin on another node is blamed, grouped and released", async () => {
       await page.goto(`${root.url}/#/storage`);
       const cursors = await openCursors(second.root, 30);
@@ -121,7 +136,9 @@ Deno.test({
         restarted.resolve();
         await page.getByText(/VACUUM: failed.*restart/).waitFor();
         await page.getByText(/Space usage report: failed.*restart/).waitFor();
-        for (const button of await buttons.all()) ok(await button.isEnabled());
+        for (const button of await buttons.all()) {
+          await untilHolds(async () => ok(await button.isEnabled()));
+        }
       },
     });
     deepEqual(errors, []);

@@ -57,11 +57,11 @@ Deno.test("answerQuestions() tells how much data there is, what lags, what fills
 
 Deno.test("answerQuestions() calls a key count exact only if it is complete", () => {
   const statistics = { entries: 2_000, bytes: 2_048_000 };
-  const partial = { count: 500, cursor: "more" };
+  const partial = { count: 500, isLowerBound: true };
   equal(answersTo({ statistics })[0], "About 2,000 keys");
   equal(answersTo({ statistics, counted: partial })[0], "About 2,000 keys");
   equal(answersTo({ counted: partial })[0], "At least 500 keys");
-  const [data] = answerQuestions(overview({ statistics, counted: { count: 100, cursor: null } }));
+  const [data] = answerQuestions(overview({ statistics, counted: { count: 100 } }));
   deepEqual([data.answer, data.detail], ["100 keys", "about 100\u00a0KiB of keys and values"]);
 });
 
@@ -74,6 +74,7 @@ Deno.test("answerQuestions() says that it does not know, and never that all is w
   ]);
   equal(answersTo({ canWrite: false, metaLeader: null })[0], "Unknown");
   equal(answersTo({ backupVerdict: null })[3], "Not configured");
+  equal(answersTo({ backupVerdict: null, standby: { from: "file:///a" } })[3], "After promotion");
   match(answerQuestions(overview({ nodes }))[2].detail, /no node has reported/);
 });
 

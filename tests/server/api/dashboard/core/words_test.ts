@@ -38,7 +38,7 @@ Deno.test("numbers, sizes and times read as a person says them, and unknown is n
   for (const say of [count, bytes, duration, percent, ago]) {
     deepEqual([null, undefined].map((value) => say(value)), ["–", "–"]);
   }
-  equal(ago("2026-01-01T00:00:00Z", Date.parse("2026-01-01T00:00:01Z")), "now");
+  equal(ago("2026-01-01T00:00:00Z", Date.parse("2026-01-01T00:00:01Z")), "just now");
 });
 
 Deno.test("list() names a few, and counts the others", () => {
@@ -106,6 +106,7 @@ Deno.test("tellJob() takes the time that is left from the pace so far", () => {
   };
   const progress = { doneBytes: 1, totalBytes: 4 };
   deepEqual(tell({ progress }), ["Test restore", 0.25, "25 %, about 60 s left"]);
+  deepEqual(tell({ progress: { doneBytes: 4, totalBytes: 4 } }).slice(1), [1, "finishing"]);
   deepEqual(tell({ progress: { doneBytes: 0, totalBytes: 0 } }).slice(1), [
     null,
     "running for 20 s",
@@ -125,4 +126,9 @@ Deno.test("shellWord() quotes an address in which a shell would see more", () =>
 
 Deno.test("visible() shows the control characters of a key of Deno KV", () => {
   equal(visible("\x02üser\0"), "\\u{2}üser\\u{0}");
+});
+
+Deno.test("visible() shows characters that are invisible or reverse text, and keeps those of scripts", () => {
+  equal(visible("a\u200b \u202eevil"), "a\\u{200b} \\u{202e}evil");
+  for (const text of ["👩\u200d💻", "می\u200cخواهم", "שלום\u200f"]) equal(visible(text), text);
 });
