@@ -79,7 +79,7 @@ const holderSchema = objectSchema("Holder", {
       "rule",
     ],
   },
-  owner: described("string", "Name of a token, id of a request, or prefix of a rule"),
+  owner: described("string", "ID of a token or of a request, or prefix of a rule"),
   versionstamp,
   time,
   age: nullable(durationSchema),
