@@ -348,3 +348,33 @@ Deno.test("a limited token sees only its own requests, and cannot cancel any", l
   await Promise.all(responses.map((response) => response.bytes()));
   deepEqual(responses.map(({ status }) => status), [499, 200]);
 });
+
+Deno.test("a client is found and stopped on a full disk and on a standby", long, async () => {
+  await using nodes = new Nodes();
+  const archive = `file://${nodes.newPath()}`;
+  const primary = await nodes.start({ ...base, archive });
+  const scene = await Scene.open(primary);
+  const stopCursor = async (on: Scene, query: string): Promise<void> => {
+    let cursor: string | undefined;
+    const read =
+      async () => ({ cursor } = await on.app.http(`GET /v1/kv?prefix=app/&limit=1${query}`));
+    await until(async () => await errorOf(read()) === undefined && cursor !== undefined);
+    await on.cancel({ kind: "cursor", holdsBack: "vacuum" });
+    equal(await errorOf(on.app.http(`GET /v1/kv?cursor=${cursor}${query}`)), "cancelled");
+    const body = { requestsPerSecond: 1_000 };
+    const limited = await on.operator.http(`PUT /v1/admin/tokens/${on.tokenId}/limit`, { body });
+    equal(limited.requestsPerSecond, 1_000);
+  };
+  for (const key of ["a", "b"]) await scene.app.http(`PUT /v1/kv/app/${key}`, { body: 1 });
+
+  const accessTokenFile = nodes.newPath();
+  await Deno.writeTextFile(accessTokenFile, "operator:a-token-of-the-standby\n");
+  const standby = await nodes.start({ ...base, follow: archive, accessTokenFile });
+  const made = { token: scene.secret, id: scene.tokenId };
+  await stopCursor(new Scene(standby, standby.root, made), "&consistency=eventual");
+
+  primary.disk.isFull = true;
+  const write = () => scene.app.http("PUT /v1/kv/app/a", { body: 2 });
+  await until(async () => await errorOf(write()) === "disk_full");
+  await stopCursor(scene, "");
+});
