@@ -2,7 +2,8 @@
  * A `fetch` that answers as a node does, from memory, for tests of programs.
  *
  * It knows the routes that the client uses: lists, counts and deletes of ranges, batches, transactions,
- * histories, watches and queues, but no queries or indexes. Each `memory()` is a database of its own.
+ * histories, watches and queues, and conditions and orders, but no other queries or indexes.
+ * Each `memory()` is a database of its own.
  *
  * @module
  */
@@ -13,6 +14,7 @@ import { AnkyloError, refusal } from "./core/errors.ts";
 import { renewalLabelOf } from "./locks/lock_fence.ts";
 import { type Commit, CommitLog, versionAt, versionOf } from "./in_memory/memory_log.ts";
 import { MemoryLeases } from "./in_memory/memory_leases.ts";
+import { afterOf, type Listed, matchesOf } from "./in_memory/memory_queries.ts";
 import { MemoryQueues } from "./in_memory/memory_queues.ts";
 import { revertedLifetime } from "./in_memory/memory_reverts.ts";
 import type { Change, MemoryState, Span, Stored } from "./in_memory/memory_state.ts";
@@ -96,6 +98,7 @@ class MemoryStore {
   readonly #rests = new Map<
     string,
     {
+      matches?: Listed[];
       readonly state: MemoryState;
       readonly span: Span;
       readonly versionstamp: string;
@@ -119,6 +122,7 @@ class MemoryStore {
   answer({ url, method, headers }: Request, body: string, signal: AbortSignal): Response {
     const { pathname, searchParams } = new URL(url);
     const query = Object.fromEntries(searchParams);
+    if ("where" in query) Object.assign(query, { where: searchParams.getAll("where") });
     const name = headers.get("idempotency-key");
     const warnings = this.#warnings = new MemoryWarnings();
     this.#expire();
@@ -193,7 +197,7 @@ class MemoryStore {
   }
 
   #list(query: Fields): Fields {
-    const parameter = ["where", "order", "select", "group", "sum", "avg", "min", "max", "explain"]
+    const parameter = ["select", "group", "sum", "avg", "min", "max", "explain"]
       .find((name) => name in query);
     if (parameter !== undefined) {
       const detail =
@@ -206,27 +210,29 @@ class MemoryStore {
     if (query.cursor !== undefined && rest === undefined) {
       throw refusal(410, "cursor_expired", "Cannot continue: the cursor is too old");
     }
-    const { prefix = "", start = "", end, reverse = "false", keys_only } = query;
-    const asked = JSON.stringify([prefix, start, end, reverse, keys_only]);
+    const { prefix = "", start = "", end, reverse = "false", keys_only, where, order } = query;
+    const asked = JSON.stringify([prefix, start, end, reverse, keys_only, where, order]);
     if (rest && rest.asked !== asked) {
       const detail = "Cannot read cursor: it belongs to a different query";
       throw refusal(400, "invalid_request", detail, { parameter: "cursor" });
     }
     const state = rest?.state ?? (at === undefined ? this.#log.state : this.#log.stateAt(at));
     if (query.delimiter !== undefined) return { ...foldersOf(state, query), versionstamp };
-    const [first, last] = rest?.span ?? state.spanOf(query);
+    const matches = rest?.matches ??
+      ((where ?? order) ? matchesOf(state.entriesIn(state.spanOf(query)), query) : undefined);
+    const [first, last] = rest?.span ?? (matches ? [0, matches.length] : state.spanOf(query));
     if (query.count_only !== undefined) return { count: last - first, versionstamp };
     const count = Math.min(Number(query.limit ?? 100), last - first);
     const isReverse = query.reverse === "true";
     const cursor = count < last - first ? crypto.randomUUID() : null;
     if (cursor !== null) {
       const span: Span = isReverse ? [first, last - count] : [first + count, last];
-      remember(this.#rests, cursor, { state, span, versionstamp, asked });
+      remember(this.#rests, cursor, { state, matches, span, versionstamp, asked });
     }
-    const entries = isReverse
-      ? state.entriesIn([last - count, last]).reverse()
-      : state.entriesIn([first, first + count]);
-    return { entries, cursor, versionstamp };
+    const page: Span = isReverse ? [last - count, last] : [first, first + count];
+    const entries = matches?.slice(...page) ?? state.entriesIn(page);
+    if (isReverse) entries.reverse();
+    return { entries, cursor, after: afterOf(entries, query), versionstamp };
   }
 
   /** Lists the versions of a key or, with a body, reverts it. */

@@ -96,7 +96,7 @@ const filtering: Rules<Filtering> = { ...filter, ...getting };
 const shape = {
   limit: maybe.count,
   reverse: maybe.flag,
-  after: nullable(text),
+  after: nullable((given, name) => Array.isArray(given) ? undefined : text(given, name)),
   order: maybe.fields,
   select: maybe.fields,
   keysOnly: maybe.flag,

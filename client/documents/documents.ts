@@ -15,6 +15,7 @@ export interface Document {
 }
 
 type Comparable = string | number | bigint | boolean;
+type Position = readonly (Comparable | null)[];
 
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const name = String.raw`(?:[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*|${quoted})`;
@@ -41,20 +42,31 @@ export function filterOf(conditions: readonly string[]): (document: Document) =>
 
 /** Returns the comparison for fields such as `-lat`. The key breaks ties. */
 export function orderOf(fields: readonly string[]): (left: Document, right: Document) => number {
-  return (left, right) => {
-    for (const given of fields) {
-      const [field, way] = given.startsWith("-") ? [given.slice(1), -1] : [given, 1];
-      const [first, second] = [left, right].map((document) =>
-        valuesOf(document, field).filter(isComparable).sort((a, b) => way * compare(a, b)).at(0)
-      );
-      // Missing values come last in both directions.
-      const order = first === undefined || second === undefined
-        ? Number(first === undefined) - Number(second === undefined)
-        : way * compare(first, second);
-      if (order !== 0) return order;
-    }
-    return inOrder(left.key, right.key);
-  };
+  return (left, right) =>
+    comparePositions(fields, positionOf(fields, left), positionOf(fields, right));
+}
+
+/** Returns the sort values of a document, and then its key. */
+export function positionOf(fields: readonly string[], document: Document): Position {
+  const values = fields.map((given) => {
+    const [field, way] = given.startsWith("-") ? [given.slice(1), -1] : [given, 1];
+    const all = valuesOf(document, field).filter(isComparable);
+    return all.sort((left, right) => way * compare(left, right)).at(0) ?? null;
+  });
+  return [...values, document.key];
+}
+
+/** Returns a test for the documents that sort after a position. @throws {AnkyloError} `invalid`. */
+export function afterTestOf(
+  fields: readonly string[],
+  after: string,
+): (document: Document) => boolean {
+  const position = parsePosition(fields, after);
+  if (position.length !== fields.length + 1 || typeof position.at(-1) !== "string") {
+    const detail = "Cannot read after: it must have a value for each sort field, and then the key";
+    throw refusal(400, "invalid_request", detail, { parameter: "after" });
+  }
+  return (document) => comparePositions(fields, positionOf(fields, document), position) > 0;
 }
 
 /** Splits a list such as `country,"a,b"`. */
@@ -78,6 +90,39 @@ export function isObject(value: unknown): value is Record<string, unknown> {
 
 export function isNumber(value: unknown): value is number | bigint {
   return typeof value === "number" || typeof value === "bigint";
+}
+
+function comparePositions(fields: readonly string[], left: Position, right: Position): number {
+  for (const [place, first] of left.entries()) {
+    const second = right[place];
+    // Missing values come last in both directions.
+    const order = first === null || second === null
+      ? Number(first === null) - Number(second === null)
+      : (fields[place]?.startsWith("-") ? -1 : 1) * compare(first, second);
+    if (order !== 0) return order;
+  }
+  return 0;
+}
+
+/** Returns no parts for a malformed position. A string that the server has cut precedes all with its start. */
+function parsePosition(fields: readonly string[], json: string): Position {
+  const decoded = (base64: string): string =>
+    new TextDecoder("utf-8", { ignoreBOM: true })
+      .decode(Uint8Array.from(atob(base64), (one) => one.charCodeAt(0)), { stream: true });
+  try {
+    const parts: (Position[number] | Record<string, string>)[] = JSON.parse(
+      json,
+      (_, item, context?: { source?: string }) =>
+        typeof item === "number" ? operandOf(context?.source ?? `${item}`) : item,
+    );
+    return parts.map((part, place) => {
+      if (typeof part !== "object" || part === null) return part;
+      if ("base64" in part) return decoded(part.base64);
+      return decoded(part.startBase64) + (fields[place].startsWith("-") ? "\u{10ffff}" : "");
+    });
+  } catch {
+    return [];
+  }
 }
 
 function testOf(condition: string): (document: Document) => boolean {

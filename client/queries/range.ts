@@ -50,6 +50,7 @@ const operators: readonly unknown[] = ["=", "!=", "<", "<=", ">", ">=", "^=", ":
 interface RangeAnswer {
   readonly entries: readonly Shown[];
   readonly cursor: string | null;
+  readonly after?: string;
   readonly versionstamp: string;
   readonly count: number;
   readonly groups: { readonly value: Scalar | null; readonly count: number }[];
@@ -112,12 +113,7 @@ export function conditionsOf(where: readonly Condition[]): string[] {
     const [field, operator, value] = condition;
     if (!operator) return field;
     const values = operator === ":" ? Array.from(Array.isArray(value) ? value : [value]) : [value];
-    const isScalar = (one: unknown) =>
-      /^(string|boolean|bigint)$/.test(typeof one) || Number.isFinite(one);
-    if (values.length > 0 && values.every(isScalar)) {
-      return field + operator +
-        values.map((one) => typeof one === "bigint" ? one : JSON.stringify(one));
-    }
+    if (values.length > 0 && values.every(isScalar)) return field + operator + values.map(jsonOf);
     throw new AnkyloError("invalid", `Cannot compare ${field} with ${JSON.stringify(value)}`);
   });
 }
@@ -133,13 +129,34 @@ export function listQueryOf(range: Range, options: Selecting): Record<string, un
     select: select?.join(),
     keys_only: options.keysOnly || undefined,
   };
-  if (typeof after === "string") {
-    if (order) throw new AnkyloError("invalid", "Cannot use after with an order: use page()");
+  if (after === undefined || after === null) return query;
+  if (order) query.after = typeof after === "string" ? after : positionOf(after);
+  else if (typeof after !== "string") {
+    throw new AnkyloError("invalid", "Invalid after: without an order, expected a key");
+  } else {
     // It may come from a stranger, as the mark of a page: it narrows the range, and never widens it.
     const [name, bound, way] = reverse ? ["end", after, -1] : ["start", `${after}\0`, 1];
     if (inOrder(bound, `${query[name] ?? bound}`) * way >= 0) query[name] = bound;
   }
   return query;
+}
+
+function positionOf(parts: readonly unknown[]): string {
+  if (Array.from(parts).every((one) => one === null || isScalar(one))) {
+    return `[${parts.map(jsonOf)}]`;
+  }
+  throw new AnkyloError(
+    "invalid",
+    "Invalid after: expected the sort values, with null for a missing one, and then the key",
+  );
+}
+
+function isScalar(value: unknown): boolean {
+  return /^(string|boolean|bigint)$/.test(typeof value) || Number.isFinite(value);
+}
+
+function jsonOf(scalar: unknown): string {
+  return typeof scalar === "bigint" ? `${scalar}` : JSON.stringify(scalar);
 }
 
 /** Counts a range in one request or, if that times out, in pages. */
@@ -241,7 +258,8 @@ export async function pageOf(
   const entries = needsSchema(range, options)
     ? await entriesOf([page], listed).toArray()
     : uncheckedEntriesOf(page.entries, listed);
-  return { entries, cursor: page.cursor, version: page.versionstamp };
+  const { after } = page;
+  return { entries, cursor: page.cursor, ...after && { after }, version: page.versionstamp };
 }
 
 /** Lists the folders and keys directly below a prefix. All pages show one version. */

@@ -8,7 +8,7 @@
  */
 import { type Check, rangeCheckOf } from "./atomic.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
-import { type Document, filterOf, orderOf } from "../documents/documents.ts";
+import { afterTestOf, type Document, filterOf, orderOf } from "../documents/documents.ts";
 import { AnkyloError } from "../core/errors.ts";
 import { queriedValueOf } from "../documents/mutations.ts";
 import { conditionsOf, countOf, listQueryOf, pagesOf, type Selecting } from "../queries/range.ts";
@@ -39,8 +39,8 @@ export async function* listWithin(
   options: Selecting & Timed,
 ): AsyncGenerator<{ readonly entries: readonly Shown[] }> {
   const { order = [], reverse, limit = Infinity } = options;
-  // These include `after`.
-  const { prefix, start, end } = listQueryOf(range, options) as Bounds;
+  // In key order, the bounds include `after`.
+  const { prefix, start, end, after } = listQueryOf(range, options) as Bounds & { after?: string };
   const bounds = { prefix, start, end };
   const own = new Map([...written].filter(([key]) => isIn(key, bounds)));
   if (own.size > 0 && options.select) {
@@ -56,6 +56,10 @@ export async function* listWithin(
       : inOrder(left.key, right.key) * (reverse ? -1 : 1);
   // The callback may modify the values that it gets.
   let added = structuredClone(await matching([...own.values()], options));
+  if (after !== undefined && added.length > 0) {
+    const isAfter = afterTestOf(order, after);
+    added = added.filter((entry) => isAfter(asDocument(entry)));
+  }
   let left = limit;
   const reader = {};
   const pages = pagesOf(connection, range, {

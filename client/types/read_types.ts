@@ -43,8 +43,8 @@ export interface Filtering extends Getting {
 export interface Listing extends Filtering {
   readonly limit?: number;
   readonly reverse?: boolean;
-  /** The last key of the page before. Not with `order`, for which there is `page`. */
-  readonly after?: string;
+  /** The last key of the page before. With `order`: the `after` of a page, or the last sort values and then the key. */
+  readonly after?: string | readonly (Scalar | bigint | null)[];
   /** Up to four fields, such as `["-lat", "name"]`; `-` is falling. `["-."]` ranks counters. */
   readonly order?: readonly string[];
   /** Receives the error for each value that fails the schema, which is then skipped. It counts towards `limit`. */
@@ -118,6 +118,8 @@ export interface Page<Stored> {
   readonly entries: Entry<Stored>[];
   /** Continues the list from any client, while `version` is retained. Null on the last page. */
   readonly cursor: string | null;
+  /** With `order`, unless the page is empty: the position of its last entry. As the option `after`, it never expires. */
+  readonly after?: string;
   /** The version that all pages show. */
   readonly version: string;
 }

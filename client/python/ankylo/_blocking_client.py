@@ -32,7 +32,7 @@ from ._core.queues import JobState, JobStatus, QueueStats
 from ._core.ranges import Page
 from ._core.settings import BaseClient
 from ._core.totals import Totals
-from ._core.values import Condition, Entry
+from ._core.values import Condition, Entry, Position
 from ._core.wire import Fields, Moment
 from ._runtimes import BlockingRuntime, run
 
@@ -203,9 +203,10 @@ class Client(BaseClient["httpx.BaseTransport"], BlockingContext):
         limit: int | None = None,
         *,
         at: Moment | None = None,
+        after: Position | None = None,
     ) -> Iterator[Entry]:
         """Iterate over one snapshot of a range, which includes `start` and excludes `end`."""
-        query = self._core.list(prefix, start, end, where, order, reverse, limit, at=at)
+        query = self._core.list(prefix, start, end, where, order, reverse, limit, at=at, after=after)
         return BlockingIterator(aiter(query))
 
     def page(
@@ -220,6 +221,7 @@ class Client(BaseClient["httpx.BaseTransport"], BlockingContext):
         limit: int = 100,
         at: Moment | None = None,
         cursor: str | None = None,
+        after: Position | None = None,
     ) -> Page:
         """Return one page of a range. For the next, repeat the call with its `cursor`."""
         return run(
@@ -233,6 +235,7 @@ class Client(BaseClient["httpx.BaseTransport"], BlockingContext):
                 limit=limit,
                 at=at,
                 cursor=cursor,
+                after=after,
             )
         )
 

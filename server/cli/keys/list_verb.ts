@@ -44,6 +44,7 @@ interface ListOptions extends ServerVerbOptions, KeyFormOptions, TotalsOptions, 
   readonly all?: boolean;
   readonly where?: string[];
   readonly order?: string;
+  readonly after?: string;
   readonly select?: string;
   readonly index?: string;
 }
@@ -112,11 +113,15 @@ function withListOptions(command: Command): Command {
       "sort by up to 4 fields, such as -lat,name; a leading - means descending",
     )
     .option(
+      "--after <position>",
+      "with --order, start after the position that a page printed: its last sort values and key",
+    )
+    .option(
       "--select <fields>",
       "return only these fields of each value, such as name,address.city",
     )
     .option("--index <fields>", "force an index, such as country,lat, or none for a scan");
-  excludes(command, "--count", ["--limit", "--reverse", "--keys-only"]);
+  excludes(command, "--count", ["--after", "--limit", "--reverse", "--keys-only"]);
   return withTotalsOptions(command);
 }
 
@@ -126,7 +131,7 @@ function pathOf(
   options: ListOptions,
   explain?: "true",
 ): WithQuery<"/v1/kv"> {
-  const { limit, where, order, select, index } = options;
+  const { limit, where, order, after, select, index } = options;
   const flag = (isSet: boolean | undefined) => isSet === true ? "true" : undefined;
   const shape = options.count === true ? { count_only: "true" } : {
     limit: limit === undefined ? undefined : String(limit),
@@ -134,7 +139,7 @@ function pathOf(
     keys_only: flag(options.keysOnly),
   };
   const range = rangeOf(prefix, options);
-  const query = { where, order, select, ...totalsQueryOf(options), index, explain };
+  const query = { where, order, after, select, ...totalsQueryOf(options), index, explain };
   const { cursor, delimiter } = options;
   return `/v1/kv${
     queryOf({ ...range, ...shape, ...query, cursor, delimiter, ...stalenessQuery(options) })
@@ -220,8 +225,21 @@ export async function runList(
     columns.map(([name]) => name),
     entries.map((entry) => columns.map(([, cell]) => cell(entry))),
   );
-  const ways = options.order === undefined ? "--limit, --start or --all" : "--limit or --all";
+  const ways = options.order === undefined
+    ? "--limit, --start or --all"
+    : typeof page.after === "string"
+    ? `--limit, --all or --after ${quotedPosition(page.after)}`
+    : "--limit or --all";
   if (page.cursor !== null) io.writeError(`there are more keys: use ${ways}\n`);
+}
+
+/** Quotes JSON for a shell, and escapes the characters that could end the quotes or control a terminal. */
+function quotedPosition(json: string): string {
+  const escaped = json.replace(
+    /[^ -&(-~]/g,
+    (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
+  return `'${escaped}'`;
 }
 
 async function printFolders(io: CliIo, page: Record<string, unknown>): Promise<void> {

@@ -21,7 +21,7 @@ import type { Mutation } from "../commands/mutation.ts";
 import type { KeyRange } from "../model/key_codec.ts";
 import type { ConflictPage, ConflictQuestion } from "../conflicts/conflicts.ts";
 import type { FieldValue } from "../documents/fields.ts";
-import type { Query } from "../documents/language.ts";
+import type { Query, Rank } from "../documents/language.ts";
 import type { RequestIdentity, RetryScope } from "../model/request_memory.ts";
 import type { RetentionTerm } from "../model/retention_rules.ts";
 import type { NewValue, StoredValue } from "../model/value.ts";
@@ -311,6 +311,8 @@ export interface QueryOptions extends ScanOptions, Pick<PlanWishes, "index" | "i
   readonly reverse?: boolean;
   /** With an order: only entries behind this one match. */
   readonly afterKey?: string;
+  /** Without `afterKey`: only entries behind this place match. No entry need be there. */
+  readonly after?: Rank;
   /** The keys that its client may read, as ranges that lie apart. It examines no entry of another key. */
   readonly within?: readonly KeyRange[];
   /** The query stops once it has examined more entries. */
@@ -325,6 +327,8 @@ export interface QueryOptions extends ScanOptions, Pick<PlanWishes, "index" | "i
 
 /** The answer to a query. */
 export interface QueryResult extends ScanResult {
+  /** With an order: the place of the last entry. */
+  readonly lastRank?: Rank;
   /** In the order of their values. */
   readonly groups: readonly { readonly value: FieldValue; readonly count: number }[];
   /** Of a query with totals, in the order of their group values. */

@@ -13,7 +13,14 @@
  * @module
  */
 import { latin1Bytes, tryParseJson } from "../../../storage/env/definitions.ts";
-import { bytesOfText, type FieldPath, finite, type Scalar, utf8Text } from "./fields.ts";
+import {
+  bytesOfText,
+  type FieldPath,
+  type FieldValue,
+  finite,
+  type Scalar,
+  utf8Text,
+} from "./fields.ts";
 import { isLargeInteger, largeIntegerOf } from "./large_integers.ts";
 import { hasPosition, type ValuePath, withPositions } from "./positions.ts";
 
@@ -31,6 +38,13 @@ export interface FieldCondition {
 export interface OrderField {
   readonly field: FieldPath;
   readonly isFalling: boolean;
+}
+
+/** The place of an entry in an order. */
+export interface Rank {
+  readonly key: string;
+  /** One for each field of the order; null where the entry has none that compares. */
+  readonly values: readonly FieldValue[];
 }
 
 /** An aggregate function of one field of the value. */
@@ -217,6 +231,11 @@ export function fieldIdentity(field: FieldPath): string {
   return hasPosition(field) ? `#${fieldText(field)}` : fieldText(field);
 }
 
+/** Returns the value of a JSON number as it compares. */
+export function numberOfText(text: string): Scalar {
+  return isLargeInteger(Number(text)) ? largeIntegerOf(text) : finite(Number(text));
+}
+
 function fieldsIn(text: string): OrderField[] {
   const found = [...text.matchAll(listedFieldPattern)];
   if (text === "" || found.map(([whole]) => whole).join("") !== text) {
@@ -255,9 +274,7 @@ function checkQuoting(
 }
 
 function operandOf(text: string, isText: boolean): Scalar {
-  if (!isText && numberPattern.test(text)) {
-    return isLargeInteger(Number(text)) ? largeIntegerOf(text) : finite(Number(text));
-  }
+  if (!isText && numberPattern.test(text)) return numberOfText(text);
   if (!isText && (text === "true" || text === "false")) return text === "true";
   return bytesOfText(unquoted(text) ?? text);
 }

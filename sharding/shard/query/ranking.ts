@@ -12,14 +12,9 @@ import {
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
-import type { OrderField } from "../documents/language.ts";
+import type { OrderField, Rank } from "../documents/language.ts";
 
-/** The place of an entry in an order. */
-export interface Rank {
-  readonly key: string;
-  /** One for each field of the order; null where the entry has none that compares. */
-  readonly values: readonly FieldValue[];
-}
+export type { Rank };
 
 /** An entry with its place. */
 export interface Ranked extends Rank {

@@ -187,7 +187,9 @@ export async function runQuery(
   const reached = lasts.length > 0 && lasts.every((last) => last !== undefined)
     ? lasts.reduce((left, right) => isBefore(right, left) ? right : left)
     : undefined;
-  const entries = sureOnes().map(({ entry }) => entry);
+  const sure = sureOnes();
+  const entries = sure.map(({ entry }) => entry);
+  const last = query.order.length > 0 ? sure.at(-1) : undefined;
   const hasMore = ranking.bar !== undefined || open.size > 0;
   // A page that is full is not refused for the search of the entry behind it.
   const hasOrderedWalk = isByKey || all.some(([{ frontier }]) => frontier !== undefined);
@@ -197,6 +199,7 @@ export async function runQuery(
   return {
     entries,
     hasMore,
+    ...last && { lastRank: { key: last.key, values: last.values } },
     version: at,
     examinedCount,
     examinedBytes,

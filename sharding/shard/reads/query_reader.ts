@@ -46,7 +46,7 @@ export class QueryReader {
     const pin = options.snapshot ? undefined : replica.hold(readHolder, { version: at, range });
     try {
       const after = afterKey === undefined
-        ? undefined
+        ? options.after
         : await this.#rankOf(afterKey, { ...options, at });
       const request = { range, options: { ...options, at, after }, steps: this.#steps };
       return await dispatch(queryRead, request, context);

@@ -56,6 +56,17 @@ class Documents(NodeTest):
         self.assertEqual((last.cursor, last.version), (None, first.version))
         self.assertRaises(InvalidError, self.db.page, "other", cursor=first.cursor)
 
+    def test_a_sorted_list_continues_after_a_position(self):
+        keys = self.fill(3)
+        first = self.db.page(self.prefix, order="-n", limit=1)
+        self.db.delete(keys[2])
+        for after in (first.after, [first.entries[0].value["n"], keys[2]]):
+            rest = self.db.list(self.prefix, order="-n", after=after)
+            self.assertEqual([one.key for one in rest], [keys[1], keys[0]])
+        last = self.db.page(self.prefix, order="-n", after=first.after)
+        self.assertIsNone(self.db.page(self.prefix, order="-n", after=last.after).after)
+        self.assertRaises(InvalidError, self.db.page, self.prefix, after=first.after)
+
     def test_merges_patches_and_ttls(self):
         db, key = self.db, self.key
         self.assertRaises(ConflictError, db.merge, key, {"a": 1})

@@ -34,9 +34,9 @@ Deno.test("list(), count() and group() take conditions whose values stay values"
   await rejects(db.list(city, { order: ["lat"], after: "city/1" }).toArray(), { code: "invalid" });
 });
 
-Deno.test("memory() refuses a query, and does not answer without its conditions", async () => {
+Deno.test("memory() refuses the queries that it does not support", async () => {
   await using db = connect("http://test", { fetch: memory() });
-  await rejects(db.count(city, { where: [["zip"]] }), /does not support where/);
+  await rejects(db.group(city, "zip"), /does not support group/);
 });
 
 Deno.test("a condition is refused where it would not count, and nothing is deleted", async () => {

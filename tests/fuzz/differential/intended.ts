@@ -156,6 +156,11 @@ export const intendedDifferences: readonly Intended[] = [
     hides: /^getHistory\.(body\.retentionMs|headers\.(content-encoding|vary))$/,
   },
   {
+    reason: "0.7.0 returns the position of a sorted page",
+    setups: /previous/,
+    hides: /^listKeys\.body\.after$/,
+  },
+  {
     reason: "0.7.0 warns of an operand whose type fits no value",
     setups: /previous/,
     hides: /\.warnings\.mistyped_operand$/,

@@ -104,6 +104,7 @@ export const vocabulary: Readonly<Record<string, Draw>> = {
     [".>1", "value>=1", "tags.0=a", "city='x'", "n>", `city=«x${limits.querySizeBytesMax}»`],
   ),
   "order": oneOf(["n", "-n", "city,-n", "tags"], ["-.", "a,b,c,d", "a,b,c,d,e"]),
+  "listKeys after": oneOf(['[1,"«ns»"]', '[null,""]', '["Graz",2,"«ns»k"]'], ["[]", "key"]),
   "select": field,
   "group": field,
   "field": oneOf(["n", "at.x"], ["city", "tags.0"]),

@@ -24,7 +24,7 @@ from .ranges import Page, Query, delete_range
 from .raw import send_raw
 from .totals import Totals, count_of, groups_of, totals_of
 from .transaction import Transaction, transact
-from .values import Condition, Entry, value_of
+from .values import Condition, Entry, Position, value_of
 from .watch import Watch
 from .wire import (
     Fields,
@@ -237,9 +237,10 @@ class Database:
         limit: int | None = None,
         *,
         at: Moment | None = None,
+        after: Position | None = None,
     ) -> Query:
         """Iterate over one snapshot of a range, which includes `start` and excludes `end`."""
-        return Query(self._connection, prefix, start, end, where, order, reverse, limit, at)
+        return Query(self._connection, prefix, start, end, where, order, reverse, limit, at, after)
 
     async def page(
         self,
@@ -253,9 +254,11 @@ class Database:
         limit: int = 100,
         at: Moment | None = None,
         cursor: str | None = None,
+        after: Position | None = None,
     ) -> Page:
         """Return one page of a range. For the next, repeat the call with its `cursor`."""
-        return await self.list(prefix, start, end, where, order, reverse, limit, at=at).page(cursor)
+        query = self.list(prefix, start, end, where, order, reverse, limit, at=at, after=after)
+        return await query.page(cursor)
 
     async def count(
         self,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from .call import Limits, Request, send
 from .connection import Connection
 from .errors import InvalidError
-from .values import Codec, Condition, Entry
+from .values import Codec, Condition, Entry, Position
 from .wire import Json, Moment, filled, flag, moment_text, path_of, present, text
 
 _DELETE_COUNT_MAX = 10_000
@@ -15,11 +15,15 @@ _DELETE_COUNT_MAX = 10_000
 
 @dataclass(frozen=True)
 class Page:
-    """A part of a range. `cursor` leads to the next page, and is None on the last."""
+    """A part of a range. `cursor` leads to the next page, and is None on the last.
+
+    With an order, `after` is the position of the last entry. Unlike a cursor, it never expires.
+    """
 
     entries: list[Entry]
     cursor: str | None
     version: str
+    after: str | None = None
 
 
 @dataclass
@@ -35,6 +39,7 @@ class Query:
     reverse: bool = False
     limit: int | None = None
     at: Moment | None = None
+    after: Position | None = None
     # The version of the entries, once a page was read.
     version: str = field(default="", init=False)
 
@@ -49,7 +54,10 @@ class Query:
         where = self._connection.codec.conditions(self.where)
         order = None if self.order is None else filled(self.order, "order")
         reverse, at = flag(self.reverse, "reverse"), moment_text(self.at)
-        return self.bounds() | present(where=where, order=order, reverse=reverse, at=at)
+        after = None if self.after is None else self._connection.codec.position(self.after)
+        return self.bounds() | present(
+            where=where, order=order, reverse=reverse, at=at, after=after
+        )
 
     async def page(self, cursor: str | None) -> Page:
         """A cursor may come from a user, so the server compares it with the range."""
@@ -80,7 +88,7 @@ class Query:
         request = Request("GET", path_of("kv", **query), "entries")
         page, codec = await send(self._connection, request, limits), codec or self._connection.codec
         entries = [codec.entry(found) for found in page["entries"]]
-        return Page(entries, page["cursor"], page["versionstamp"])
+        return Page(entries, page["cursor"], page["versionstamp"], page.get("after"))
 
 
 async def delete_range(connection: Connection, is_all: bool, **given: object) -> int:

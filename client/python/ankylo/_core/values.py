@@ -20,6 +20,9 @@ from .wire import Json, filled, name_of, text, time_of
 Condition = tuple[str, str, Any]
 """Such as `("stock", ">=", 1)` or `("deleted", "is", None)`."""
 
+Position = str | Sequence[Any]
+"""The `after` of a page, or the sort values of an entry and then its key."""
+
 _OPERATORS = {"==": "=", "in": ":"} | {one: one for one in ("=", "!=", "<", "<=", ">", ">=", "^=")}
 _DEPTH_MAX = 200
 _BYTES = (bytes, bytearray, memoryview)
@@ -90,6 +93,12 @@ class Codec:
         if not isinstance(where, Iterable) or isinstance(where, str | bytes | Mapping):
             raise InvalidError('Invalid where: expected a list like [("stock", ">", 0)]')
         return [text(self._condition(one), "condition") for one in where]
+
+    def position(self, after: Position) -> str:
+        if not isinstance(after, list | tuple):
+            return filled(after, "after")
+        parts = [self._operand(one, "after") for one in after]
+        return text(json.dumps(parts, ensure_ascii=False), "after")
 
     def _condition(self, condition: Condition) -> str:
         expected = 'a list like [("stock", ">", 0)]'

@@ -324,7 +324,8 @@ function isVacuumed(error: unknown): boolean {
 
 function vacuumed(): RequestError {
   const message = "Cannot use the cursor: it expired, and its version is no longer retained; " +
-    "start a new list after the last key, or keep versions longer with `ankylo retention`";
+    "start a new list after the last key (with an order, pass the after of the last page), " +
+    "or keep versions longer with `ankylo retention`";
   return new RequestError("cursor_expired", message);
 }
 

@@ -72,11 +72,13 @@ import type { TypeOf } from "../../../formats/schema_types.ts";
 import { warnOfUnknownFields } from "./field_warnings.ts";
 import { warnOfObjectFields } from "./object_fields.ts";
 import { warnOfMistypedOperands } from "./operand_types.ts";
+import { rankAt } from "./sort_position.ts";
 
 /** Parameters of a query. */
 export const queryParameters = {
   where: repeatedText("conditions such as country=AT or lat>=47", conditionCountMax),
   order: { ...text, rule: "up to 4 fields such as -lat,name" },
+  after: { ...text, rule: 'the sort values and the key of an entry, such as [48.2,"city/Wien"]' },
   select: { ...text, rule: "fields such as name,address.city" },
   ...totalsParameters,
   index: { ...text, rule: "the fields of an index such as country,lat, or none" },
@@ -162,13 +164,15 @@ export async function queryPage(
   { snapshot, isExplained }: Pick<QueryOptions, "snapshot" | "isExplained">,
 ): Promise<QueryResult> {
   const { limit = pageEntryCountDefault, before } = request;
-  const page = { limit, isExplained, afterKey: before?.key, snapshot };
+  const after = request.after && await rankAt(exchange, request.after, request);
+  const page = { limit, isExplained, after, afterKey: before?.key, snapshot };
   const found = await runWhole(exchange, request, page);
   const countMax = Math.max(orderedCountMax, orderedPageCountMin * limit);
   const leftCount = countMax - (before?.count ?? 0);
   if (found.entries.length <= leftCount || isOrderGiven(found)) return found;
   if (leftCount <= 0) throw await tooManyOrdered(exchange, request, countMax);
-  return { ...found, entries: found.entries.slice(0, leftCount), hasMore: true };
+  // A result tells only the position of its last entry.
+  return await runWhole(exchange, request, { ...page, limit: leftCount });
 }
 
 /** Answers with the number of matches, or with their groups or totals. */
@@ -303,6 +307,8 @@ export class QueryPieces implements Pieces {
     const last = this.#last;
     const isFirst = !this.#hasBegun;
     const reads = readsOf(this.#exchange);
+    const position = isFirst ? this.#request.after : undefined;
+    const after = position && await rankAt(this.#exchange, position, this.#request);
     const found = await reads.query(isOrdered ? range : restOf(range, { last, isReverse }), {
       ...{ query, reverse: isReverse, keysOnly: isKeysOnly, snapshot: this.#snapshot },
       deadlineMs: endMs ??
@@ -311,6 +317,7 @@ export class QueryPieces implements Pieces {
       sizeBytesMax: isOrdered ? orderedPieceSizeBytesMax : pieceSizeBytesMax,
       examinedCountMax: isOrdered ? config.queryEntryCountMax : this.#examinedCountMax,
       index: this.#index,
+      after,
       afterKey: isOrdered ? last : undefined,
       onStep: this.#memory.need,
     });
@@ -364,7 +371,7 @@ function isOrderGiven({ plans }: QueryResult): boolean {
 async function runWhole(
   exchange: Exchange,
   request: QueryRequest,
-  part: Pick<QueryOptions, "limit" | "afterKey" | "snapshot" | "isExplained">,
+  part: Pick<QueryOptions, "limit" | "after" | "afterKey" | "snapshot" | "isExplained">,
 ): Promise<QueryResult> {
   const { range, query, index, isReverse, isKeysOnly, at, freshness } = request;
   const isBounded = query.where.length > 0 || query.order.length > 0 || query.group !== undefined ||
@@ -372,6 +379,7 @@ async function runWhole(
     !!index;
   const found = await run(exchange, range, {
     limit: part.limit,
+    after: part.after,
     afterKey: part.afterKey,
     snapshot: part.snapshot,
     isExplained: part.isExplained,
@@ -462,7 +470,7 @@ async function tooManyOrdered(
     limit,
     ...advisedIndexOf(request, catalog),
     advice: indexAdvice(request, catalog) ??
-      "Set a limit, or continue with a condition on the first sort field",
+      "Set a limit, or start a new list with the after of the last page",
   });
 }
 

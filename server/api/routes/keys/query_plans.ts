@@ -35,6 +35,7 @@ import {
 } from "../../../formats/schemas.ts";
 import { ageText, versionstampText } from "../../../formats/times.ts";
 import type { ListRequest } from "./range_stream.ts";
+import type { SortPosition } from "./sort_position.ts";
 
 /** A list with a query. */
 export interface QueryRequest extends ListRequest {
@@ -43,6 +44,8 @@ export interface QueryRequest extends ListRequest {
   readonly index?: string;
   /** With an order: the last key of the page before, and the number of results up to it. */
   readonly before?: { readonly key: string; readonly count: number };
+  /** With an order: the position after which the first page begins. */
+  readonly after?: SortPosition;
 }
 
 const planProperties = {

@@ -10,6 +10,7 @@ import { escapedBytes, mapInSteps, seedFromHost, type Steps } from "../../../../
 import {
   type Command,
   type KeyRange,
+  type QueryResult,
   restOf,
   type ScanResult,
   ShardError,
@@ -109,6 +110,7 @@ import {
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import type { Json, TypeOf } from "../../../formats/schema_types.ts";
 import { scanPage } from "./page_scan.ts";
+import { parsePosition, positionText } from "./sort_position.ts";
 import { answerKeyProblem } from "./remedies.ts";
 
 const listQuery = {
@@ -150,6 +152,7 @@ type PageRequest = ListRequest & Partial<QueryRequest> & {
 const clashes: readonly (readonly [keyof ListQuery, readonly (keyof ListQuery)[]])[] = [
   ["where", ["delimiter"]],
   ["order", ["delimiter", "reverse"]],
+  ["after", ["count_only"]],
   ["select", ["delimiter", "keys_only"]],
   ["group", ["count_only"]],
   ...totalsParameterNames.map((name) =>
@@ -166,6 +169,10 @@ const unboundedPattern = /(?:^|&)(?:where|order|group|sum|avg|min|max|count_only
 const pageSchema = objectSchema("Page", {
   entries: listSchema(entry),
   cursor: described(nullable({ type: "string" }), "Cursor of the next page; null on the last page"),
+  "after?": described(
+    "string",
+    "With order: the position of the last entry. Pass it as after= to continue at any later time",
+  ),
   versionstamp,
 });
 const foldersSchema = objectSchema("Folders", {
@@ -205,6 +212,8 @@ export function rangeRoutes(
         where:
           "Filter condition; repeat it to combine conditions with AND. The field . is the whole value",
         order: "Sort fields; a leading - sorts in descending order, so -. ranks counters",
+        after:
+          "With order, start after this position: a page's after, or a JSON array of the sort values and the key",
         select: "Fields to return from each value",
         group: "Count the matches for each combination of values of up to 4 fields",
         sum: "Return the exact sum of the numbers in each of these fields",
@@ -413,6 +422,7 @@ function readList(exchange: Exchange, query: ListQuery): PageRequest {
     isCount: query.paged,
     text,
     query: parsed,
+    after: query.after === undefined ? undefined : parsePosition(query.after, parsed?.order ?? []),
     index: parseIndex(query.index),
     range: readRange(query),
     isReverse: reverse,
@@ -673,7 +683,7 @@ async function scan(
 
 function answerEntries(
   exchange: Exchange<TypeOf<typeof pageSchema | typeof countSchema>>,
-  shape: ListRequest,
+  shape: PageRequest,
   { page, cursor }: { readonly page: ScanResult | CountedPage; readonly cursor: string | null },
 ): Response | Promise<Response> {
   if ("count" in page) {
@@ -692,25 +702,27 @@ function answerEntries(
 
 function* buildPage(
   exchange: Exchange<TypeOf<typeof pageSchema>>,
-  shape: ListRequest,
+  shape: PageRequest,
   { page, cursor, isLarge }: {
-    readonly page: ScanResult;
+    readonly page: ScanResult & Pick<QueryResult, "lastRank">;
     readonly cursor: string | null;
     readonly isLarge: boolean;
   },
 ): Steps<Response> {
   const { entries, version } = page;
   const versionstamp = versionstampText(version);
+  const after = page.lastRank && positionText(shape.query?.order ?? [], page.lastRank);
+  const tail = after === undefined ? { cursor, versionstamp } : { cursor, after, versionstamp };
   if (exchange.form === "msgpack") {
     const objects = yield* mapInSteps(
       entries,
       (entry) => entryObject(entry.key, entry, shape),
       (_, { bytes }) => bytes.length,
     );
-    return yield* packedAnswer(exchange, { entries: objects, cursor, versionstamp }, isLarge);
+    return yield* packedAnswer(exchange, { entries: objects, ...tail }, isLarge);
   }
   const check = (entry: StoredEntry): void => warnOfUnportableJson(exchange, entry, shape);
-  const rest = `"cursor":${JSON.stringify(cursor)},"versionstamp":"${versionstamp}"`;
+  const rest = JSON.stringify(tail).slice(1, -1);
   if (!isLarge) {
     return exchange.answerJson(
       pageJson(entries, shape, rest, check) as Json<TypeOf<typeof pageSchema>>,
@@ -719,7 +731,7 @@ function* buildPage(
   const texts = pageChunks(entries, shape, check);
   return yield* jsonAnswer(
     exchange,
-    { entries: [], cursor, versionstamp },
+    { entries: [], ...tail },
     { list: "entries", texts },
   );
 }

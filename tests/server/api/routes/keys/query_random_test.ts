@@ -209,6 +209,24 @@ class Run {
       entries.push(...page.entries);
     }
     check(entries, matches);
+    if (asked.order.length === 0) return;
+    // A position outlives the version of its page, and the entry that was there.
+    const first = JSON.parse((await this.#get(query)).text);
+    const last = matchesAt(versionOf(first.versionstamp))[first.entries.length - 1];
+    if (last === undefined) return equal(first.after, undefined, query);
+    const isCut = first.after.includes("startBase64");
+    if (!isCut && draw.random.below(8) === 0) await this.write(4);
+    const rest = await this.#get(
+      `${query}&after=${encodeURIComponent(first.after)}`,
+      "application/x-ndjson",
+    );
+    const now = matchesAt(at ?? rest.version);
+    // Its key may have expired, and with it the rest of a long string.
+    if (isCut && !now.includes(last)) return;
+    const marker = { ...last };
+    const sorted = matchesOf([...now, marker], { where: [], order: asked.order });
+    const lines = rest.text.split("\n").slice(0, -1).map((line) => JSON.parse(line));
+    check(lines, sorted.slice(sorted.indexOf(marker) + 1).slice(0, limit));
   }
 
   #get(query: string, accept = "application/json"): Promise<{ text: string; version: number }> {
