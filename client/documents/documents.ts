@@ -7,11 +7,21 @@
  */
 import { refusal } from "../core/errors.ts";
 import { inOrder } from "../core/wire.ts";
+import { caseFoldings } from "../unicode/case_folding.ts";
 
 /** A key and its decoded value. */
 export interface Document {
   readonly key: string;
   readonly value: unknown;
+  /** Set for a check, which also reads a plain number as the field `value`. */
+  readonly isCounter?: boolean;
+}
+
+/** A test of one field, with those that may have to hold together with it: all but its alternatives. */
+export interface Tested {
+  readonly field: string;
+  readonly isNegated: boolean;
+  readonly joint: readonly Tested[];
 }
 
 type Comparable = string | number | bigint | boolean;
@@ -20,8 +30,11 @@ type Position = readonly (Comparable | null)[];
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const name = String.raw`(?:[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*|${quoted})`;
 const path = String.raw`(?:\.|${name}(?:\.${name})*)`;
+const anyField = String.raw`/[1-9]\d*|${path}`;
+const tokenPattern = new RegExp(`${quoted}|["()]| (?:and|or) `, "gis");
+const foldedPattern = /^nocase\((.*)\)$/s;
 const conditionPattern = new RegExp(
-  `^(!?)(/[1-9]\\d*|${path})(?:(!=|<=|>=|\\^=|[=<>:])(.*))?$`,
+  `^(!?)(nocase\\((?:${anyField})\\)|${anyField})(?:([!<>^*]=|[=<>:])(.*))?$`,
   "s",
 );
 const pathPattern = new RegExp(`^${path}$`);
@@ -36,8 +49,27 @@ const nearLiteralPattern = /^(?:null|true|false|-?[\d.]+,[-\d., ]*|-?\d+\.|-\.\d
 
 /** Returns a test of all conditions. @throws {AnkyloError} `invalid`. */
 export function filterOf(conditions: readonly string[]): (document: Document) => boolean {
-  const tests = conditions.map(testOf);
+  const tests = conditions.map((condition) => {
+    const filters = alternativesOf(condition)?.map(filterOf);
+    return filters
+      ? (document: Document) => filters.some((one) => one(document))
+      : testOf(condition);
+  });
   return (document) => tests.every((test) => test(document));
+}
+
+/** Returns the tests of valid conditions, at every depth. */
+export function testsIn(conditions: readonly string[]): Tested[] {
+  const each = conditions.map((condition): Tested[] => {
+    const [, not, field = "", operator] = conditionPattern.exec(condition) ?? [];
+    const isNegated = not === "!" || operator === "!=";
+    return alternativesOf(condition)?.flatMap(testsIn) ??
+      [{ field: field.replace(foldedPattern, "$1"), isNegated, joint: [] }];
+  });
+  return each.flatMap((own) => {
+    const others = each.filter((tests) => tests !== own).flat();
+    return own.map((test) => ({ ...test, joint: [...test.joint, ...others] }));
+  });
 }
 
 /** Returns the comparison for fields such as `-lat`. The key breaks ties. */
@@ -116,13 +148,39 @@ function parsePosition(fields: readonly string[], json: string): Position {
         typeof item === "number" ? operandOf(context?.source ?? `${item}`) : item,
     );
     return parts.map((part, place) => {
-      if (typeof part !== "object" || part === null) return part;
+      if (typeof part !== "object" || part === null) {
+        return /^-?nocase\(/.test(fields[place] ?? "") ? folded(part) : part;
+      }
       if ("base64" in part) return decoded(part.base64);
       return decoded(part.startBase64) + (fields[place].startsWith("-") ? "\u{10ffff}" : "");
     });
   } catch {
     return [];
   }
+}
+
+/** Splits a condition in parentheses; undefined for any other. */
+function alternativesOf(condition: string): string[][] | undefined {
+  if (!/^\(.*\)$/s.test(condition)) return undefined;
+  const inner = condition.slice(1, -1);
+  const alternatives: string[][] = [[]];
+  let [start, depth] = [0, 0];
+  for (const { 0: token, index } of inner.matchAll(tokenPattern)) {
+    if (token === "(") depth++;
+    else if (token === '"' || (token === ")" && --depth < 0)) return undefined;
+    if (token[0] !== " " || depth > 0) continue;
+    alternatives.at(-1)?.push(inner.slice(start, index).trim());
+    if (token.length === " or ".length) alternatives.push([]);
+    start = index + token.length;
+  }
+  alternatives.at(-1)?.push(inner.slice(start).trim());
+  return depth === 0 ? alternatives : undefined;
+}
+
+function folded<Value>(value: Value): Value | string {
+  if (typeof value !== "string") return value;
+  const foldings = caseFoldings();
+  return Array.from(value, (one) => foldings.get(one) ?? one).join("");
 }
 
 function testOf(condition: string): (document: Document) => boolean {
@@ -134,7 +192,7 @@ function testOf(condition: string): (document: Document) => boolean {
   const texts = operator === ":"
     ? [...`${rest},`.matchAll(itemPattern)].map(([, item]) => item)
     : [rest];
-  const isText = operator === "^=" || field[0] === "/";
+  const isText = operator === "^=" || operator === "*=" || /^(?:nocase\()?\//.test(field);
   const needsQuotes = (text: string): boolean =>
     !literalPattern.test(text) && !numberPattern.test(text) &&
     (syntaxPattern.test(text) || (!isText && nearLiteralPattern.test(text)));
@@ -142,10 +200,12 @@ function testOf(condition: string): (document: Document) => boolean {
     const detail = `Cannot read the condition ${condition}: such text needs double quotes`;
     throw refusal(400, "invalid_request", detail);
   }
-  const operands = texts.map(isText ? unquoted : operandOf);
+  const operands = texts.map(isText ? unquoted : operandOf)
+    .map((operand) => foldedPattern.test(field) ? folded(operand) : operand);
   const passes = (value: Comparable, operand: Comparable) => {
     if (rankOf(value) !== rankOf(operand)) return false;
     if (operator === "^=") return `${value}`.startsWith(`${operand}`);
+    if (operator === "*=") return `${value}`.includes(`${operand}`);
     const order = compare(value, operand);
     return order === 0 ? /[=:]/.test(operator) : operator[0] === (order < 0 ? "<" : ">");
   };
@@ -154,9 +214,13 @@ function testOf(condition: string): (document: Document) => boolean {
       .some((value) => operands.some((operand) => passes(value, operand))) === (operator !== "!=");
 }
 
-function valuesOf({ key, value }: Document, field: string): unknown[] {
+function valuesOf(document: Document, field: string): unknown[] {
+  const [, inner] = foldedPattern.exec(field) ?? [];
+  if (inner !== undefined) return valuesOf(document, inner).map(folded);
+  const { key, value, isCounter } = document;
   if (field[0] === "/") return key.split("/").slice(Number(field.slice(1)) - 1).slice(0, 1);
   if (field === ".") return value === undefined ? [] : itemsAt(value, []);
+  if (isCounter) return [value];
   return isObject(value) ? itemsAt(value, namesOf(field)) : [];
 }
 

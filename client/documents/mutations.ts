@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { filterOf, isNumber, isObject, namesOf } from "./documents.ts";
+import { filterOf, isNumber, isObject, namesOf, testsIn } from "./documents.ts";
 import { refusal } from "../core/errors.ts";
 import { decimalSum, JsonCodec } from "../core/numbers.ts";
 import type { Body, Content, KeyMutation } from "../types/operation_types.ts";
@@ -16,9 +16,7 @@ type Arithmetic = KeyMutation<"add" | "min" | "max">;
 /** Keeps integers beyond 2^53. */
 export const exactJson: JsonCodec = new JsonCodec({ bigint: true });
 
-const ofKeyPattern = /^!?\//;
-const ofWholePattern = /^!?\./;
-const ofValuePattern = /^!?(?:value|"value")(?:$|[=<>:!^])/;
+const ofValuePattern = /^(?:value|"value")$/;
 const jsonType = /^application\/json\s*(;|$)/i;
 const denoType = /^application\/x-deno-(v8|u64)$/;
 const documentType = /^[^;]*[/+]json\s*(;|$)/i;
@@ -139,19 +137,15 @@ export function meetsCheck(
   { key, where, orAbsent }: Readonly<Record<string, unknown>>,
 ): boolean {
   const conditions = where as readonly string[];
-  const ofWhole = conditions.filter((one) => ofWholePattern.test(one));
-  const others = conditions.filter((one) => !ofWholePattern.test(one));
-  const [matchesWhole, matches] = [ofWhole, others].map(filterOf);
+  const matches = filterOf(conditions);
   if (content === undefined) return orAbsent === true;
-  const stored = queriedValueOf(content);
-  if (ofWhole.length > 0 && (stored === undefined || !matchesWhole({ key: "", value: stored }))) {
-    return false;
-  }
-  const ofFields = others.filter((one) => !ofKeyPattern.test(one));
-  const isCounter = isNumber(documentOf(content)) &&
-    ofFields.every((one) => ofValuePattern.test(one));
-  const value = isCounter ? { value: stored } : stored;
-  return (ofFields.length === 0 || isObject(value)) && matches({ key: String(key), value });
+  const value = queriedValueOf(content);
+  const fields = testsIn(conditions).map(({ field }) => field);
+  if (value === undefined && fields.includes(".")) return false;
+  const named = fields.filter((field) => field !== "." && field[0] !== "/");
+  const isCounter = isNumber(documentOf(content)) && named.every((one) => ofValuePattern.test(one));
+  return (named.length === 0 || isCounter || isObject(value)) &&
+    matches({ key: String(key), value, isCounter });
 }
 
 /** Refuses a value that has a JSON content type but is not JSON. @throws {AnkyloError} `invalid`. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { refusal } from "../core/errors.ts";
-import { isNumber, isObject, namesOf } from "../documents/documents.ts";
+import { isNumber, isObject, namesOf, type Tested, testsIn } from "../documents/documents.ts";
 import { documentOf, fieldPathOf, queriedValueOf } from "../documents/mutations.ts";
 import type { Content, KeyMutation } from "../types/operation_types.ts";
 import { find } from "../documents/patches.ts";
@@ -14,7 +14,6 @@ type Fields = Readonly<Record<string, unknown>>;
 /** As on a server. */
 const warningCountMax = 4;
 const quotedLengthMax = 60;
-const fieldPattern = /^(!?)((?:"(?:[^"\\]|\\.)*"|[^=<>:!^"])*)(!=)?/;
 const position = /^(?:0|[1-9]\d*)$/;
 
 /** The warnings of one response. */
@@ -33,14 +32,10 @@ export class MemoryWarnings {
       readonly mutations: readonly KeyMutation[];
     },
   ): void {
-    const conditions = (check.where as readonly string[]).filter((one) => !/^!?\//.test(one));
-    if (stored === undefined || conditions.length === 0) return;
+    const tests = testsIn(check.where as readonly string[]).filter(isOfValue);
+    if (stored === undefined || tests.length === 0) return;
     const document = documentOf(stored);
-    const fields = conditions.map((condition) => {
-      const [, not, field = "", unequal] = fieldPattern.exec(condition) ?? [];
-      return { path: namesOf(field), isNegated: !!(not || unequal) };
-    });
-    const isReadable = fields.every(({ path }) =>
+    const isReadable = tests.map(({ field }) => namesOf(field)).every((path) =>
       path.length === 0
         ? queriedValueOf(stored) !== undefined
         : isNumber(document) && `${path}` === "value"
@@ -55,9 +50,10 @@ export class MemoryWarnings {
     if (mutations.length === 0) return;
     const changed = mutations.filter(({ key }) => key === check.key).map(fieldPathOf)
       .filter((path) => path !== undefined);
-    const paths = fields.flatMap(({ path, isNegated }) => isNegated ? [] : [path]);
-    for (const path of paths) {
-      const parent = unpairedParent(path, { paths, changed, document });
+    for (const { field, joint } of tests.filter(({ isNegated }) => !isNegated)) {
+      const paths = joint.filter((one) => isOfValue(one) && !one.isNegated)
+        .map((one) => namesOf(one.field));
+      const parent = unpairedParent(namesOf(field), { paths, changed, document });
       if (parent === undefined) continue;
       throw refusal(
         400,
@@ -76,6 +72,10 @@ export class MemoryWarnings {
     );
     this.#lines.add(`${code}: ${escaped}`);
   }
+}
+
+function isOfValue({ field }: Tested): boolean {
+  return field[0] !== "/";
 }
 
 /** Returns the array that a path crosses without a position, if another condition or a change assumes one element. */

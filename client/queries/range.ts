@@ -44,7 +44,9 @@ interface Listed {
   readonly json: JsonCodec;
 }
 
-const operators: readonly unknown[] = ["=", "!=", "<", "<=", ">", ">=", "^=", ":"];
+type Combination = Exclude<Condition, string | readonly unknown[]>;
+
+const operators: readonly unknown[] = ["=", "!=", "<", "<=", ">", ">=", "^=", "*=", ":"];
 
 /** An answer about a range: of a list, a count or a delete. */
 interface RangeAnswer {
@@ -100,6 +102,7 @@ export function conditionsOf(where: readonly Condition[]): string[] {
   }
   return Array.from(where, (condition: Condition) => {
     if (typeof condition === "string") return condition;
+    if (isCombination(condition)) return combinationOf(condition);
     const isWhole = Array.isArray(condition) && typeof condition[0] === "string" &&
       (condition.length === 1 || (condition.length === 3 && operators.includes(condition[1])));
     if (!isWhole) {
@@ -139,6 +142,19 @@ export function listQueryOf(range: Range, options: Selecting): Record<string, un
     if (inOrder(bound, `${query[name] ?? bound}`) * way >= 0) query[name] = bound;
   }
   return query;
+}
+
+function isCombination(condition: Condition): condition is Combination {
+  return typeof condition === "object" && condition !== null && !Array.isArray(condition);
+}
+
+function combinationOf(combination: Combination): string {
+  const [[word, parts = []] = [], ...others] = Object.entries(combination);
+  if ((word === "or" || word === "and") && others.length === 0 && parts?.length > 0) {
+    return `(${conditionsOf(parts).join(` ${word} `)})`;
+  }
+  const message = "Invalid condition: expected { or: [...] } or { and: [...] }, not empty";
+  throw new AnkyloError("invalid", message);
 }
 
 function positionOf(parts: readonly unknown[]): string {

@@ -20,16 +20,18 @@ export interface Getting extends Reading {
 /** A value that a field can be compared with. */
 export type Scalar = string | number | boolean;
 
-/** A condition on a field, such as `["address.city", "=", "Wien"]`. `["email"]` is there, `["!email"]` is not. A string is sent unescaped. */
+/** A condition on a field, such as `["address.city", "=", "Wien"]`. `["email"]` is there, `["!email"]` is not. `nocase(name)` ignores case. A string is sent unescaped. */
 export type Condition =
   | string
   | readonly [field: string]
   | readonly [
     field: string,
-    operator: "=" | "!=" | "<" | "<=" | ">" | ">=" | "^=",
+    operator: "=" | "!=" | "<" | "<=" | ">" | ">=" | "^=" | "*=",
     value: Scalar | bigint,
   ]
-  | readonly [field: string, operator: ":", values: readonly (Scalar | bigint)[]];
+  | readonly [field: string, operator: ":", values: readonly (Scalar | bigint)[]]
+  | { readonly or: readonly Condition[] }
+  | { readonly and: readonly Condition[] };
 
 /** Options of a read of a range. */
 export interface Filtering extends Getting {

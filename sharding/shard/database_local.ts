@@ -80,6 +80,7 @@ import {
 } from "./reads/dispatcher.ts";
 import { historyRead, recordRead, remembersRead, versionNowOf } from "./reads/key.ts";
 import { PointReader } from "./reads/point_reader.ts";
+import { commandGate, queryGate } from "./version_gates.ts";
 import { QueryReader } from "./reads/query_reader.ts";
 import { VersionSelector } from "./reads/version_selector.ts";
 import type { RangeAt } from "./reads/range_read.ts";
@@ -235,7 +236,8 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
-    return this.#queries.query(range, options);
+    const refusal = queryGate(options.query, this.#config.mark);
+    return refusal ? Promise.reject(refusal) : this.#queries.query(range, options);
   }
 
   catalog(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<Catalog> {
@@ -289,6 +291,8 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {
+    const refusal = commandGate(command, this.#config.mark);
+    if (refusal !== undefined) return Promise.reject(refusal);
     return command.kind === "transaction"
       ? this.#transactions.run(command, options)
       : this.#writer.run(command, options);

@@ -105,7 +105,8 @@ function withListOptions(command: Command): Command {
     .option(
       "-w, --where <condition>",
       "filter such as country=AT, 'lat>=47', name^=Wi (prefix), country:AT,DE (one " +
-        "of), email (present) or '!email' (absent); repeated filters must all match",
+        "of), 'name*=ie' (substring), 'nocase(name)=wien', email (present), '!email' (absent) or " +
+        "'(a=1 or b=2)'; repeated filters must all match",
       (condition: string, before: string[] = []) => [...before, condition],
     )
     .option(

@@ -9,7 +9,15 @@ import { ignoring, latin1Bytes } from "../../../storage/env/mod.ts";
 import type { Touched } from "../access/audit_notes.ts";
 import type { Exchange, ServedRoute } from "../exchange/exchange.ts";
 import type { RouteDescription } from "../exchange/route.ts";
-import { footprint, type KeyRange } from "../../node/mod.ts";
+import {
+  comparedText,
+  footprint,
+  isOfField,
+  type KeyRange,
+  parseCondition,
+  type QueryCondition,
+  QuerySyntaxError,
+} from "../../node/mod.ts";
 import { patternOfKey, prefixOfRange } from "../../telemetry/key_patterns.ts";
 import { parseBoolean } from "../../formats/booleans.ts";
 import { RequestError } from "../../formats/errors.ts";
@@ -27,8 +35,7 @@ const patternCountMax = 3;
 const fieldParameters = ["order", "group", "sum", "avg", "min", "max", "index"] as const;
 const flagParameters = ["count_only", "explain"] as const;
 /** The field and the operator of a condition, or all of a test for presence. */
-const conditionStart =
-  /^!?(?:"(?:[^"\\]|\\.)*"|[\w$@\u0080-\uffff./-])+(?:(!=|<=|>=|\^=|[=<>:])|$)/;
+const conditionStart = /^!?(?:"(?:[^"\\]|\\.)*"|[\w$@\u0080-\uffff./-])+(?:([!<>^*]=|[=<>:])|$)/;
 const decoder = new TextDecoder();
 
 export function shapeOf(route: ServedRoute, exchange: Exchange): Shape {
@@ -74,8 +81,21 @@ export function loggedShape(route: RouteDescription, exchange: Exchange): string
 
 /** Returns a condition with `?` in place of its operands. */
 function conditionShape(condition: string): string {
+  if (/^(?:!?nocase)?\(/.test(condition)) {
+    return ignoring(QuerySyntaxError, () => parsedShape(parseCondition(condition))) ?? "?";
+  }
   const [start = "", operator] = conditionStart.exec(condition) ?? [];
   return start + (start === "" || operator !== undefined ? "?" : "");
+}
+
+function parsedShape(condition: QueryCondition): string {
+  if (!isOfField(condition)) {
+    return `(${condition.anyOf.map((all) => all.map(parsedShape).join(" and ")).join(" or ")})`;
+  }
+  const { operator, operands, isNegated } = condition;
+  const [not, field] = [isNegated ? "!" : "", comparedText(condition)];
+  if (operator === "there") return not + field;
+  return `${field}${not}${operands.length > 1 ? ":" : operator}?`;
 }
 
 function shapeOfQuery({ query, cursor }: Exchange): Shape {

@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { mapTests } from "../../node/mod.ts";
 import type { TouchedBatch } from "../access/audit_notes.ts";
 import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../exchange/exchange.ts";
@@ -172,7 +173,7 @@ function partsOf({ asked, shown }: TouchedBatch): BatchPart[] {
 
 /** The choice of an index depends on whether a condition has several operands, but not on their values. */
 function wastefulJson({ query, range, index }: WastefulQuery): string | undefined {
-  const where = query.where.map((condition) => ({
+  const where = mapTests(query.where, (condition) => ({
     ...condition,
     operands: ["a", "b"].slice(0, condition.operands.length),
   }));

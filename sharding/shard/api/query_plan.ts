@@ -17,6 +17,8 @@ export interface PlanWishes {
   readonly examinedCountMax?: number;
   /** The keys that the client may read. No path has an entry of another: figures and bounds would tell of it. */
   readonly within?: KeyRange;
+  /** Set if the lane is a branch, which is not split again. */
+  readonly isBranch?: boolean;
 }
 
 /** The work that a path is expected to take. */
@@ -36,6 +38,10 @@ export interface Plan {
   readonly isOrderGiven: boolean;
   /** For `explain`: the estimate of the plan, then those of its rivals, the best first. */
   readonly estimates?: readonly Estimate[];
+  /** Set if the lane reads nothing, and is replaced by the branches of the condition at this place. */
+  readonly splitAt?: number;
+  /** For `explain`, of a branch: replaces its own rivals. The first branch has the plans without a split. */
+  readonly rivals?: readonly Estimate[];
   /** For `explain`: the largest age and the largest change among the samples, if there are any. */
   readonly statistics?: Pick<Sample, "ageMs" | "changed">;
 }

@@ -7,12 +7,13 @@
  * @module
  */
 import type { Steps } from "../../../storage/env/mod.ts";
+import { allTests, type Condition, isOfField } from "../documents/conditions.ts";
 import { crossesArray, sharedParent } from "../documents/pairing.ts";
 import type { ValuePath } from "../documents/positions.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import type { Check } from "./check.ts";
 import type { Commit } from "./commit.ts";
-import { checkedDocument, conditionsOf, contentOf } from "./value_check.ts";
+import { checkedDocument, conditionsOf, contentOf, testsIn } from "./value_check.ts";
 
 interface Changing {
   readonly key: string;
@@ -33,7 +34,9 @@ export function* unpairedRefusal(
   commit: Commit,
 ): Steps<CommandResult | undefined> {
   for (const check of checks) {
-    if (!("where" in check) || !check.where.some((text) => nestedPattern.test(text))) continue;
+    if (!("where" in check) || !testsIn(check.where).some((text) => nestedPattern.test(text))) {
+      continue;
+    }
     const { key, where } = check;
     const parents = suspectParents(where, mutations.filter((one) => one.key === key));
     const stored = parents.length === 0 ? undefined : commit.get(key);
@@ -49,14 +52,31 @@ export function* unpairedRefusal(
 
 /** Returns the distinct paths at which an array would make conditions guard no element. */
 function suspectParents(where: readonly string[], changes: readonly Changing[]): ValuePath[] {
-  const paths = conditionsOf(where).flatMap(({ field, isNegated }) =>
-    typeof field === "number" || isNegated ? [] : [field]
-  );
-  const parents = paths.flatMap((path) => [
+  const parents = jointPaths(conditionsOf(where), []).flatMap(({ path, paths }) => [
     ...paths.map((other) => sharedParent(path, other)),
     ...changes.map(({ field = [] }) => parentOfChangedElement(path, field)),
   ]).filter(({ length }) => length > 0);
   return [...new Map(parents.map((parent) => [JSON.stringify(parent), parent])).values()];
+}
+
+/** Returns each tested path with those that may have to hold together with it: all but its alternatives. */
+function jointPaths(
+  where: readonly Condition[],
+  outer: readonly ValuePath[],
+): { readonly path: ValuePath; readonly paths: readonly ValuePath[] }[] {
+  return where.flatMap((one, place) => {
+    if (isOfField(one)) {
+      return pathsOf([one]).map((path) => ({ path, paths: [...outer, ...pathsOf(where)] }));
+    }
+    const others = [...outer, ...pathsOf(where.toSpliced(place, 1))];
+    return one.anyOf.flatMap((all) => jointPaths(all, others));
+  });
+}
+
+function pathsOf(where: readonly Condition[]): ValuePath[] {
+  return allTests(where).flatMap(({ field, isNegated }) =>
+    typeof field === "number" || isNegated ? [] : [field]
+  );
 }
 
 /** Returns `sizes` for a condition on `sizes.name` and a change of `sizes.0.stock`. */

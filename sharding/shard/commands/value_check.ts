@@ -17,7 +17,8 @@ import {
   utf8Text,
 } from "../documents/fields.ts";
 import { Filter } from "../documents/filter.ts";
-import { type FieldCondition, parseCondition, QuerySyntaxError } from "../documents/language.ts";
+import { allTests, type Condition, needsProtocol20 } from "../documents/conditions.ts";
+import { fieldText, parseCondition, QuerySyntaxError } from "../documents/language.ts";
 import { hasPosition } from "../documents/positions.ts";
 import { plainValueOf } from "../documents/whole_value.ts";
 import { valueBodyStart, valueContentType } from "../model/value.ts";
@@ -26,8 +27,9 @@ import { isNumber, scanJson } from "../patches/json_scan.ts";
 /** A larger value is examined in steps. */
 const smallSizeBytesMax = 32_768;
 const cachedCountMax = 256;
-const ofValuePattern = /^!?(?:value|"value")(?:$|[=<>:!^])/;
+const ofValuePattern = /^!?(?:value|"value")(?:$|[=<>:!^*])/;
 const ofWholePattern = /^!?\./;
+const compoundPattern = /^(?:!?nocase)?\(/;
 const ofKeyPattern = /^!?\//;
 
 /** The rules that a check names in the log. It names only those on which its result can depend. */
@@ -46,6 +48,9 @@ interface Content {
 
 interface Compiled extends CheckRules {
   readonly filter: Filter;
+  /** The field of each test. */
+  readonly fields: readonly string[];
+  readonly needsProtocol20: boolean;
 }
 
 const noRules: CheckRules = { isStrict: false, hasPositions: false };
@@ -66,7 +71,7 @@ export function currentRulesOf(where: readonly string[], orAbsent = false): Chec
 }
 
 /** Parses the conditions of a check. @throws {QuerySyntaxError} */
-export function conditionsOf(where: readonly string[]): FieldCondition[] {
+export function conditionsOf(where: readonly string[]): Condition[] {
   return where.map((condition) => {
     const text = utf8Text(latin1Bytes(condition));
     if (text === undefined) throw new QuerySyntaxError("a condition is not UTF-8");
@@ -76,7 +81,18 @@ export function conditionsOf(where: readonly string[]): FieldCondition[] {
 
 /** Returns whether a condition has the path `.`. */
 export function testsWholeValue(where: readonly string[]): boolean {
-  return where.some((one) => ofWholePattern.test(one));
+  return testsIn(where).some((one) => ofWholePattern.test(one));
+}
+
+/** Returns a text for each test in some conditions. It starts with the test's field, or with `!` and that. */
+export function testsIn(where: readonly string[]): readonly string[] {
+  if (!where.some((one) => compoundPattern.test(one))) return where;
+  return ignoring(QuerySyntaxError, () => compiled(where).fields) ?? where;
+}
+
+/** Returns whether conditions have a form that peer protocol 20 added. */
+export function hasNewForms(where: readonly string[]): boolean {
+  return ignoring(QuerySyntaxError, () => compiled(where).needsProtocol20) ?? false;
 }
 
 /** Returns the document that a check sees in a stored value; undefined if it cannot read the value. */
@@ -90,8 +106,8 @@ export function* checkedDocument(
     : yield* documentInSteps(bytes, form);
   if (document !== undefined) return document;
   const plain = plainValueOf(bytes, contentType);
-  if (testsWholeValue(where) && where.every(namesNoField)) return plain.whole?.() && plain;
-  const text = canTestNumber(where) ? plainNumberOf(bytes, form) : undefined;
+  if (testsWholeValue(where) && testsIn(where).every(namesNoField)) return plain.whole?.() && plain;
+  const text = canTestNumber(testsIn(where)) ? plainNumberOf(bytes, form) : undefined;
   if (text === undefined) return undefined;
   return { ...plain, ...documentOf(latin1Bytes(`{"value":${text}}`), "json") };
 }
@@ -115,7 +131,8 @@ export function* meetsConditions(
   if (!filter.needsValue) return true;
   const value = contentOf(envelope);
   const document = yield* checkedDocument(where, value);
-  return document !== undefined && (yield* takesDocument(filter, document, value.bytes.length));
+  return document !== undefined &&
+    (yield* takesDocument(filter, document, { key, sizeBytes: value.bytes.length }));
 }
 
 /** Returns the value in an envelope. Its bytes are a view. */
@@ -130,11 +147,11 @@ export function contentOf(envelope: Uint8Array): Content {
 export function* takesDocument(
   filter: Filter,
   document: Document | undefined,
-  sizeBytes: number,
+  { key, sizeBytes }: { readonly key: string; readonly sizeBytes: number },
 ): Steps<boolean> {
   return sizeBytes <= smallSizeBytesMax
-    ? filter.takesValue(document)
-    : yield* filter.takesValueInSteps(document);
+    ? filter.takesValue(document, key)
+    : yield* filter.takesValueInSteps(document, key);
 }
 
 function compiled(where: readonly string[]): Compiled {
@@ -144,9 +161,13 @@ function compiled(where: readonly string[]): Compiled {
   if (found === undefined) {
     const conditions = conditionsOf(where);
     const filter = new Filter(conditions);
-    const holdsWithoutFields = filter.needsValue && filter.takesValue(undefined);
-    const hasPositions = conditions.some(({ field }) => hasPosition(field));
-    found = { filter, isStrict: holdsWithoutFields || canTestNumber(where), hasPositions };
+    const tests = allTests(conditions);
+    const holdsWithoutFields = filter.needsValue && filter.takesValue(undefined, "");
+    const hasPositions = tests.some(({ field }) => hasPosition(field));
+    const fields = tests.map(({ field }) => fieldText(field));
+    const isNew = conditions.some(needsProtocol20);
+    const isStrict = holdsWithoutFields || canTestNumber(isNew ? fields : where);
+    found = { filter, fields, isStrict, hasPositions, needsProtocol20: isNew };
     if (cache.size >= cachedCountMax) cache.clear();
     cache.set(name, found);
   }

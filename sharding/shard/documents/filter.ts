@@ -22,7 +22,8 @@ import {
   valuesInSteps,
   valuesOf,
 } from "./fields.ts";
-import type { FieldCondition } from "./language.ts";
+import { type Condition, type FieldCondition, isOfField, isOfKey } from "./conditions.ts";
+import { folded } from "./folding.ts";
 
 type Test = (value: FieldValue) => boolean;
 
@@ -32,6 +33,12 @@ interface FieldTests {
   readonly tests: { readonly test: Test; readonly isNegated: boolean }[];
 }
 
+/** A disjunction, with a filter for each alternative. */
+interface Alternatives {
+  readonly filters: readonly Filter[];
+  readonly isNegated: boolean;
+}
+
 /** A colon, and the start of the value behind it: text without its quotes, or anything else. */
 const valuePattern = /\s*:\s*(?:"([^"]*)"|([-+.\w]*))/y;
 
@@ -39,16 +46,33 @@ const valuePattern = /\s*:\s*(?:"([^"]*)"|([-+.\w]*))/y;
 export class Filter {
   readonly #ofKey: FieldTests[] = [];
   readonly #ofValue: FieldTests[] = [];
+  readonly #anyOfKey: Alternatives[] = [];
+  /** These may also test the key. */
+  readonly #anyOfValue: Alternatives[] = [];
+  /** Set if a test may take long on one large string. */
+  readonly #readsWholeStrings: boolean = false;
+  /** True if a condition is about the key. */
+  readonly needsKey: boolean = false;
   /**
    * Names with their closing quote. Behind one occurrence of each, a value has to pass a test. The opening quote is left
    * out: a search would stop at every text.
    */
   readonly #needed: { readonly name: string; readonly test: Test }[] = [];
 
-  constructor(conditions: readonly FieldCondition[]) {
+  constructor(conditions: readonly Condition[]) {
     for (const condition of conditions) {
-      const { field, isNegated } = condition;
-      const test = testOf(condition);
+      if (!isOfField(condition)) {
+        const filters = condition.anyOf.map((all) => new Filter(all));
+        (isOfKey(condition) ? this.#anyOfKey : this.#anyOfValue)
+          .push({ filters, isNegated: condition.isNegated });
+        this.needsKey ||= filters.some(({ needsKey }) => needsKey);
+        continue;
+      }
+      const { field, isNegated, isFolded, operator } = condition;
+      const exact = testOf(condition);
+      const test: Test = isFolded ? (value) => exact(folded(value)) : exact;
+      this.needsKey ||= typeof field === "number";
+      this.#readsWholeStrings ||= isFolded || operator === "*=";
       const all = typeof field === "number" ? this.#ofKey : this.#ofValue;
       const same = all.find((other) => JSON.stringify(other.field) === JSON.stringify(field));
       if (same === undefined) all.push({ field, tests: [{ test, isNegated }] });
@@ -63,14 +87,9 @@ export class Filter {
     }
   }
 
-  /** True if a condition is about the key. */
-  get needsKey(): boolean {
-    return this.#ofKey.length > 0;
-  }
-
   /** True if a condition is about the value. */
   get needsValue(): boolean {
-    return this.#ofValue.length > 0;
+    return this.#ofValue.length + this.#anyOfValue.length > 0;
   }
 
   /** False if `mayTakeJson` accepts everything. */
@@ -80,36 +99,55 @@ export class Filter {
 
   /** The fields of the value that have conditions. */
   get valueFields(): FieldPath[] {
-    return this.#ofValue.map(({ field }) => field);
+    return [
+      ...this.#ofValue.map(({ field }) => field),
+      ...this.#anyOfValue.flatMap(({ filters }) => filters.flatMap((one) => one.valueFields)),
+    ];
   }
 
   /** Tells whether the conditions on the key hold. */
   takesKey(key: string): boolean {
-    return allHold(this.#ofKey, key, undefined);
+    return allHold(this.#ofKey, key, undefined) &&
+      (this.#anyOfKey.length === 0 || eachHasOne(this.#anyOfKey, key, () => true));
   }
 
-  /** Tells whether the conditions on the value hold. */
-  takesValue(document: Document | undefined): boolean {
-    return allHold(this.#ofValue, "", document);
+  /** Tells whether the conditions on the value hold. @param key For alternatives that also test the key. */
+  takesValue(document: Document | undefined, key: string): boolean {
+    return allHold(this.#ofValue, "", document) &&
+      (this.#anyOfValue.length === 0 ||
+        eachHasOne(this.#anyOfValue, key, (one) => one.takesValue(document, key)));
   }
 
   /** As `takesValue`, for a source that has already read the `valueFields` of a document. */
-  takesFields(source: { valuesOf(field: FieldPath, key: string): FieldValue[] }): boolean {
+  takesFields(
+    source: { valuesOf(field: FieldPath, key: string): FieldValue[] },
+    key: string,
+  ): boolean {
     for (const { field, tests } of this.#ofValue) {
       const values = source.valuesOf(field, "");
       for (const { test, isNegated } of tests) if (values.some(test) === isNegated) return false;
     }
-    return true;
+    return this.#anyOfValue.length === 0 ||
+      eachHasOne(this.#anyOfValue, key, (one) => one.takesFields(source, key));
   }
 
   /** As `takesValue`, for a large document. */
-  *takesValueInSteps(document: Document | undefined): Steps<boolean> {
+  *takesValueInSteps(document: Document | undefined, key: string): Steps<boolean> {
     for (const { field, tests } of this.#ofValue) {
       const all = yield* valuesInSteps(field, "", document);
       for (const { test, isNegated } of tests) {
         if (all.some(test) === isNegated) return false;
-        if (all.length > 1) yield;
+        if (all.length > 1 || this.#readsWholeStrings) yield;
       }
+    }
+    for (const { filters, isNegated } of this.#anyOfValue) {
+      let isMet = false;
+      for (const one of filters) {
+        isMet = one.takesKey(key) && (yield* one.takesValueInSteps(document, key));
+        if (isMet) break;
+        yield;
+      }
+      if (isMet === isNegated) return false;
     }
     return true;
   }
@@ -141,6 +179,16 @@ function allHold(all: readonly FieldTests[], key: string, document: Document | u
   return true;
 }
 
+function eachHasOne(
+  all: readonly Alternatives[],
+  key: string,
+  takesValue: (filter: Filter) => boolean,
+): boolean {
+  return all.every(({ filters, isNegated }) =>
+    filters.some((one) => one.takesKey(key) && takesValue(one)) !== isNegated
+  );
+}
+
 function testOf({ operator, operands }: FieldCondition): Test {
   const [operand] = operands;
   const type = typeOfValue(operand);
@@ -153,6 +201,8 @@ function testOf({ operator, operands }: FieldCondition): Test {
     }
     case "^=":
       return (value) => typeof value === "string" && value.startsWith(operand as string);
+    case "*=":
+      return (value) => typeof value === "string" && value.includes(operand as string);
     case "<":
       return (value) => value !== null && typeOfValue(value) === type && value < operand;
     case "<=":

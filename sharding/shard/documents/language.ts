@@ -3,11 +3,15 @@
  *
  * ```
  * field       name{.name} | /number | .      a name is plain, or a JSON string; digits are also a position
- * condition   field | !field | field:value{,value} | field (= != < <= > >= ^=) value
+ * compared    field | nocase(field)
+ * condition   test | (all{ or all})
+ * all         condition{ and condition}
+ * test        compared | !compared | compared:value{,value} | compared (= != < <= > >= ^= *=) value
  * value       a JSON number, true, false or a JSON string; all else is text as it stands
  * ```
  *
- * A condition is cut at its first operator, and all the rest is its value. So no value can add a condition.
+ * A test is cut at its first operator, and all the rest is its value. So no value can add a condition, except that
+ * within parentheses it must be a JSON string to be safe.
  * The results are plain data: they travel to the holders of shards.
  *
  * @module
@@ -21,22 +25,16 @@ import {
   type Scalar,
   utf8Text,
 } from "./fields.ts";
+import { splitAlternatives } from "./alternatives.ts";
+import { allTests, type ComparedField, type Condition, type FieldCondition } from "./conditions.ts";
+import { folded } from "./folding.ts";
 import { isLargeInteger, largeIntegerOf } from "./large_integers.ts";
 import { hasPosition, type ValuePath, withPositions } from "./positions.ts";
 
-/** A test of one field. It holds if one of the field's values passes. */
-export interface FieldCondition {
-  readonly field: FieldPath;
-  /** `=` takes any of its operands, `there` has none, and all others have one. */
-  readonly operator: "there" | "=" | "<" | "<=" | ">" | ">=" | "^=";
-  readonly operands: readonly Scalar[];
-  /** Set if it holds wherever the test does not. */
-  readonly isNegated: boolean;
-}
+export type { ComparedField, Condition, FieldCondition };
 
 /** A field of an order. */
-export interface OrderField {
-  readonly field: FieldPath;
+export interface OrderField extends ComparedField {
   readonly isFalling: boolean;
 }
 
@@ -64,7 +62,7 @@ export interface Totals {
 /** A question about the entries of a range. */
 export interface Query {
   /** All must hold. */
-  readonly where: readonly FieldCondition[];
+  readonly where: readonly Condition[];
   /** Empty for the order of keys. */
   readonly order: readonly OrderField[];
   /** Paths of the fields to show; whole values if left out. */
@@ -85,6 +83,11 @@ export class QuerySyntaxError extends Error {
 export const measureKinds = ["sum", "avg", "min", "max"] as const;
 /** Most measures of a query. */
 export const measureCountMax = 16;
+/** Most tests in all conditions of a query or a check. */
+const testCountMax = 32;
+const nestingDepthMax = 4;
+/** A search for a longer text could take the product of both lengths. */
+const substringSizeBytesMax = 256;
 const groupFieldCountMax = 4;
 const orderFieldCountMax = 4;
 /** Most fields of an index, and most bytes of their text. */
@@ -93,10 +96,12 @@ export const indexFieldsSizeBytesMax = 512;
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const name = String.raw`(?:[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*|${quoted})`;
 const field = String.raw`/[1-9]\d{0,3}|\.|${name}(?:\.${name})*`;
+const foldedStart = "nocase(";
+const comparedField = String.raw`nocase\((?:${field})\)|${field}`;
 const plainNamePattern = /^[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*$/;
 const namePattern = new RegExp(name, "g");
-const conditionPattern = new RegExp(`^(!?)(${field})(?:(!=|<=|>=|\\^=|[=<>:])(.*))?$`, "s");
-const listedFieldPattern = new RegExp(`(-?)(${field})(?:,(?!$)|$)`, "gy");
+const conditionPattern = new RegExp(`^(!?)(${comparedField})(?:([!<>^*]=|[=<>:])(.*))?$`, "s");
+const listedFieldPattern = new RegExp(`(-?)(${comparedField})(?:,(?!$)|$)`, "gy");
 const listedValuePattern = new RegExp(`(${quoted}|[^,]*),`, "gy");
 const numberPattern = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 
@@ -107,15 +112,18 @@ const quotingRules: readonly QuotingRule[] = [
   [/^$/, "is empty"],
   [
     /\s(?:and|or)\s/i,
-    "contains AND or OR; pass each condition separately, and alternatives as a:1,2",
+    "contains AND or OR; put combined conditions in parentheses, as in (a=1 or b=2)",
   ],
-  [/[=<>|]/, "contains an operator; a condition has one of = != < <= > >= ^= :"],
+  [/[=<>|]/, "contains an operator; a condition has one of = != < <= > >= ^= *= :"],
   [/^\s|\s$/, "starts or ends with a space"],
   [
     /^[*%]|[*%]$/,
-    "starts or ends with * or %; there are no wildcards, but a^=text matches a prefix",
+    "starts or ends with * or %; there are no wildcards, but a^=text matches a prefix, and a*=text a substring",
   ],
-  [/[()[\]{}]/, "contains a bracket; there are no functions, and a list is written as a:1,2"],
+  [
+    /[()[\]{}]/,
+    "contains a bracket; the only function is nocase(a)=text, and a list is written as a:1,2",
+  ],
   [
     /^[^\p{L}\p{N}\p{So}_/@#+-]|["';]$/u,
     "starts or ends with punctuation; text takes double quotes, and numbers are written as in JSON",
@@ -133,7 +141,7 @@ const literalRules: readonly QuotingRule[] = [
  *
  * @throws {QuerySyntaxError}
  */
-export function parseCondition(text: string): FieldCondition {
+export function parseCondition(text: string): Condition {
   return conditionOf(text, false);
 }
 
@@ -143,37 +151,65 @@ export function parseCondition(text: string): FieldCondition {
  *
  * @throws {QuerySyntaxError}
  */
-export function parseNewCondition(text: string): FieldCondition {
+export function parseNewCondition(text: string): Condition {
   return conditionOf(text, true);
 }
 
-function conditionOf(text: string, checksQuoting: boolean): FieldCondition {
+/** Checks the size of all conditions of a query or a check. @throws {QuerySyntaxError} */
+export function checkTestCount(where: readonly Condition[]): void {
+  if (allTests(where).length <= testCountMax) return;
+  throw new QuerySyntaxError(`the conditions have more than ${testCountMax} tests of fields`);
+}
+
+function conditionOf(text: string, checksQuoting: boolean, depth = 0): Condition {
+  if (text[0] !== "(") return testOf(text, checksQuoting);
+  const alternatives = depth < nestingDepthMax ? splitAlternatives(text) : undefined;
+  if (alternatives === undefined) {
+    throw new QuerySyntaxError(
+      `${shown(text)} must have a form such as (a=1 or b=2 and c=3), with paired quotes and at ` +
+        `most ${nestingDepthMax} levels of parentheses`,
+    );
+  }
+  const anyOf = alternatives.map((all) =>
+    all.map((one) => conditionOf(one, checksQuoting, depth + 1))
+  );
+  return { anyOf, isNegated: false };
+}
+
+function testOf(text: string, checksQuoting: boolean): FieldCondition {
   const [, not, path, sign, rest] = conditionPattern.exec(text) ?? [];
   if (path === undefined || (not !== "" && sign !== undefined)) {
     throw new QuerySyntaxError(
       `${shown(text)} must have one of the forms a=1, a!=1, a<1, a<=1, a>1, a>=1, ` +
-        "a^=text, a:1,2, a and !a, without spaces around the operator; quote names with special characters, and write . for the whole value",
+        "a^=text, a*=text, a:1,2, a, !a, nocase(a)=text and (a=1 or b=2), without spaces around the operator; quote names with special characters, and write . for the whole value",
     );
   }
-  const field = pathOf(path);
-  if (sign === undefined) return { field, operator: "there", operands: [], isNegated: not !== "" };
+  const compared = comparedOf(path);
+  const { field, isFolded } = compared;
+  if (sign === undefined) {
+    return { ...compared, operator: "there", operands: [], isNegated: not !== "" };
+  }
   const texts = sign === ":"
     ? [...`${rest},`.matchAll(listedValuePattern)].map(([, one]) => one)
     : [rest];
   // A number could never be met there.
-  const isText = sign === "^=" || typeof field === "number";
+  const isText = sign === "^=" || sign === "*=" || typeof field === "number";
   if (checksQuoting) { for (const one of texts) checkQuoting(one, { condition: text, isText }); }
+  const operands = texts.map((one) => operandOf(one, isText));
+  if (sign === "*=" && `${operands[0]}`.length > substringSizeBytesMax) {
+    throw new QuerySyntaxError(`the operand of *= has more than ${substringSizeBytesMax} bytes`);
+  }
   return {
-    field,
+    ...compared,
     operator: sign === ":" || sign === "!=" ? "=" : sign as FieldCondition["operator"],
-    operands: texts.map((one) => operandOf(one, isText)),
+    operands: isFolded ? operands.map(folded) : operands,
     isNegated: sign === "!=",
   };
 }
 
 /** Reads an order, such as `-lat,name`. @throws {QuerySyntaxError} */
 export function parseOrder(text: string): OrderField[] {
-  const order = fieldsIn(text);
+  const order = comparedFieldsIn(text);
   if (order.length <= orderFieldCountMax) return order;
   throw new QuerySyntaxError(`it has more than ${orderFieldCountMax} fields`);
 }
@@ -236,7 +272,23 @@ export function numberOfText(text: string): Scalar {
   return isLargeInteger(Number(text)) ? largeIntegerOf(text) : finite(Number(text));
 }
 
+/** Returns the shortest text of a field as it is compared. */
+export function comparedText({ field, isFolded }: ComparedField): string {
+  return isFolded ? `${foldedStart}${fieldText(field)})` : fieldText(field);
+}
+
+/** As {@linkcode fieldIdentity}, for a field as it is compared. */
+export function comparedIdentity({ field, isFolded }: ComparedField): string {
+  return isFolded ? `${foldedStart}${fieldIdentity(field)})` : fieldIdentity(field);
+}
+
 function fieldsIn(text: string): OrderField[] {
+  const fields = comparedFieldsIn(text);
+  if (!fields.some(({ isFolded }) => isFolded)) return fields;
+  throw new QuerySyntaxError("it does not take nocase()");
+}
+
+function comparedFieldsIn(text: string): OrderField[] {
   const found = [...text.matchAll(listedFieldPattern)];
   if (text === "" || found.map(([whole]) => whole).join("") !== text) {
     throw new QuerySyntaxError(
@@ -245,7 +297,13 @@ function fieldsIn(text: string): OrderField[] {
       } is not a list of fields such as name,address.city; quote names with special characters, and write . for the whole value`,
     );
   }
-  return found.map(([, sign, path]) => ({ field: pathOf(path), isFalling: sign === "-" }));
+  return found.map(([, sign, path]) => ({ ...comparedOf(path), isFalling: sign === "-" }));
+}
+
+function comparedOf(text: string): ComparedField {
+  return text.startsWith(foldedStart)
+    ? { field: pathOf(text.slice(foldedStart.length, -1)), isFolded: true }
+    : { field: pathOf(text) };
 }
 
 function pathOf(text: string): FieldPath {

@@ -15,6 +15,7 @@ import {
   takesDocument,
   testsWholeValue,
 } from "../commands/value_check.ts";
+import { mapTests } from "../documents/conditions.ts";
 import { Filter } from "../documents/filter.ts";
 import { withoutPositions } from "../documents/positions.ts";
 
@@ -25,8 +26,9 @@ export function* meetsLegacyConditions(
   { isStrict, hasPositions }: CheckRules,
 ): Steps<boolean> {
   const filter = new Filter(
-    conditionsOf(where).map((one) =>
-      hasPositions ? one : { ...one, field: withoutPositions(one.field) }
+    mapTests(
+      conditionsOf(where),
+      (one) => hasPositions ? one : { ...one, field: withoutPositions(one.field) },
     ),
   );
   if (!filter.takesKey(key)) return false;
@@ -35,5 +37,5 @@ export function* meetsLegacyConditions(
   // Without conditions on `value` or `.`, only an object is read.
   const document = yield* checkedDocument(isStrict || testsWholeValue(where) ? where : [], value);
   if (isStrict && document === undefined) return false;
-  return yield* takesDocument(filter, document, value.bytes.length);
+  return yield* takesDocument(filter, document, { key, sizeBytes: value.bytes.length });
 }

@@ -7,6 +7,7 @@ import { type Catalog, type DeclaredIndex, endOfPrefix } from "../../../storage/
 import { type KeyRange, treeRange } from "../model/key_codec.ts";
 import { rulePrefixSizeBytesMax } from "../model/retention_rules.ts";
 import { keySpansOf } from "./key_spans.ts";
+import { branchesOf, requiredTests } from "../documents/conditions.ts";
 import {
   type FieldCondition,
   fieldText,
@@ -24,7 +25,24 @@ export function helpfulIndex(
   query: Query,
   { range, catalog }: { readonly range: KeyRange; readonly catalog: Catalog },
 ): DeclaredIndex | undefined {
-  const { where, order } = query;
+  const own = indexFor(query, { range, catalog });
+  if (own !== undefined) return own;
+  // Alternatives need an index each.
+  for (const place of query.where.keys()) {
+    const each = branchesOf(query.where, place)
+      .map((where) => indexFor({ ...query, where }, { range, catalog }));
+    if (each.length === 0 || each.includes(undefined)) continue;
+    return each.find((index) => index?.wholeVersion === 0) ?? each[0];
+  }
+  return undefined;
+}
+
+function indexFor(
+  query: Query,
+  { range, catalog }: { readonly range: KeyRange; readonly catalog: Catalog },
+): DeclaredIndex | undefined {
+  const { order } = query;
+  const where = requiredTests(query.where);
   const keySpans = keySpansOf(range, where);
   const isInSpans = (condition: FieldCondition) =>
     JSON.stringify(keySpansOf(range, where.filter((one) => one !== condition))) !==
@@ -38,7 +56,7 @@ export function helpfulIndex(
       ...narrowing.filter(isEqual),
       ...narrowing.filter((one) => !isEqual(one)).slice(0, 1),
     ],
-  ];
+  ].filter(({ isFolded }) => !isFolded);
   const each = [...new Map(listed.map(({ field }) => [fieldText(field), field])).values()];
   const fields = indexFieldsText(each.slice(0, indexFieldCountMax));
   if (fields === "" || fields.length > indexFieldsSizeBytesMax) return undefined;

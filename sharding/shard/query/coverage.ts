@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { isOfKey } from "../documents/conditions.ts";
 import { type FieldPath, type FieldValue, valuesOf } from "../documents/fields.ts";
 import { fieldIdentity, type Query } from "../documents/language.ts";
 import { decodeFieldValue, fieldNamesOf, partsOf } from "../indexes/entries.ts";
@@ -16,7 +17,7 @@ import { type Path } from "./path.ts";
 export function provesConditions(path: Path, { where }: Query): boolean {
   // The entries without a value are also those of objects, which do not meet `!`.
   return where.every((one) =>
-    typeof one.field === "number" ||
+    isOfKey(one) ||
     path.met.includes(one) && !one.isNegated
   );
 }

@@ -39,6 +39,7 @@ import {
   valuesOf,
 } from "../documents/fields.ts";
 import { plainValueOf, queriedValueOf } from "../documents/whole_value.ts";
+import { requiredTests } from "../documents/conditions.ts";
 import { Filter } from "../documents/filter.ts";
 import { type FetchedEntry, FetchingCursor } from "./fetching_cursor.ts";
 import { FieldScanner } from "./field_scanner.ts";
@@ -199,7 +200,7 @@ export class Examiner {
     const isProven = provesConditions(path, query) && path.given.length === order.length;
     this.#isTold = isProven && select === undefined && totals === undefined &&
       !Array.isArray(group);
-    this.#isEachDocument = where.some(({ field, isNegated }) =>
+    this.#isEachDocument = requiredTests(where).some(({ field, isNegated }) =>
       Array.isArray(field) && field.length > 0 && !isNegated
     );
     this.#isSelectedUnparsed = isProven && this.#isEachDocument && select !== undefined;
@@ -442,7 +443,7 @@ export class Examiner {
       if (match !== undefined) return match;
       const body = source.subarray(start, valueEnd);
       document = queriedValueOf(body, contentType);
-      if (!filter.takesValue(document)) return false;
+      if (!filter.takesValue(document, key)) return false;
     }
     if (this.#totals !== undefined) {
       // Most matches need no pause, and so no time slice of their own.
@@ -460,7 +461,7 @@ export class Examiner {
   ): boolean | Steps<boolean> | undefined {
     const scanner = this.#scanner ??= this.#newScanner();
     const isAccepted = scanner.scan(value.source, start, value.valueEnd);
-    this.#hasLastScanMatched = isAccepted && this.#filter.takesFields(scanner);
+    this.#hasLastScanMatched = isAccepted && this.#filter.takesFields(scanner, key);
     if (!this.#hasLastScanMatched) return isAccepted ? false : undefined;
     const table = this.#totals;
     if (table === undefined) return this.#takeScanned(key, value, start, scanner);
@@ -488,9 +489,7 @@ export class Examiner {
 
   #takeScanned(key: string, value: LocatedValue, start: number, scanner: FieldScanner): boolean {
     const { order, group, select } = this.#step.query;
-    const values = order.map(({ field, isFalling }) =>
-      firstOf(scanner.valuesOf(field, key), isFalling)
-    );
+    const values = order.map((by) => firstOf(scanner.valuesOf(by.field, key), by));
     const distinct = group === undefined ? undefined : new Set(scanner.valuesOf(group, key));
     const json = select ? utf8Text(value.source.subarray(start, value.valueEnd)) ?? "{}" : "";
     return this.#take({ key, values }, value, { json, object: {}, distinct });
@@ -517,7 +516,7 @@ export class Examiner {
     if (!mayMatch) return false;
     const parsed = yield* documentInSteps(body, form);
     const document = parsed ?? plainValueOf(body, contentType);
-    if (!(yield* this.#filter.takesValueInSteps(document))) return false;
+    if (!(yield* this.#filter.takesValueInSteps(document, key))) return false;
     if (this.#totals !== undefined) return yield* this.#addTo(this.#totals, key, document);
     const rank = yield* rankInSteps(order, key, document);
     const distinct = new Set<FieldValue>();

@@ -12,15 +12,17 @@
 import { joinRanges, partitionPoint } from "../../../storage/env/mod.ts";
 import { endOfPrefix, userSpace } from "../../../storage/mod.ts";
 import { type KeyRange, type TreeRange, treeRange } from "../model/key_codec.ts";
-import type { FieldCondition } from "../documents/language.ts";
+import { type Condition, type FieldCondition, requiredTests } from "../documents/conditions.ts";
 
 /** Lists of values multiply. A condition that would make more spans is only tried on the entries. */
 export const spanCountMax = 4_096;
 
 /** Returns spans of tree keys: in order, none empty, and without a common key. */
-export function keySpansOf(range: KeyRange, where: readonly FieldCondition[]): TreeRange[] {
+export function keySpansOf(range: KeyRange, where: readonly Condition[]): TreeRange[] {
   let spans = united([treeRange(range)]);
-  let left = where.filter(({ field, isNegated }) => typeof field === "number" && !isNegated);
+  let left = requiredTests(where).filter(({ field, isNegated, isFolded, operator }) =>
+    typeof field === "number" && !isNegated && !isFolded && operator !== "*="
+  );
   /** Every key that can match begins with one of these. They end before the segment. */
   let heads = [userSpace];
   for (let segment = 1; left.length > 0 && spans.length > 0; segment++) {

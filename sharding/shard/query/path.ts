@@ -20,7 +20,8 @@ import { type DeclaredIndex, endOfPrefix, userSpace } from "../../../storage/mod
 import { encodeFieldValue, fieldNamesOf, headOf } from "../indexes/entries.ts";
 import { type TreeRange, userKeyOf } from "../model/key_codec.ts";
 import { commonSpans, spanCountMax } from "./key_spans.ts";
-import { type FieldCondition, fieldIdentity, type Query } from "../documents/language.ts";
+import { type Condition, type FieldCondition, requiredTests } from "../documents/conditions.ts";
+import { comparedIdentity, type Query } from "../documents/language.ts";
 import { typeOfValue } from "../documents/fields.ts";
 
 /** A query on spans of keys. */
@@ -53,7 +54,7 @@ export interface Path {
   /** The walk has the order of the results in so many fields of the index; one more for the key; 0 for none. */
   readonly orderedCount: number;
   /** Conditions that have narrowed the spans. All but `!` hold for every entry there. */
-  readonly met: readonly FieldCondition[];
+  readonly met: readonly Condition[];
   /** Set if the spans have entries of the spans of keys only. */
   readonly isInKeySpans: boolean;
   /** Set if a key may have several entries in the spans. */
@@ -109,6 +110,7 @@ export function isInOrder({ orderedCount, falling }: Path): boolean {
 export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: PathQuery): Path {
   const names = fieldNamesOf(index);
   const hasArrays = (place: number) => (index.arrayFields >> place & 1) === 1;
+  const tests = requiredTests(query.where);
   const met: FieldCondition[] = [];
   const constants = names.map((): string | undefined => undefined);
   let lists: string[][] = [[]];
@@ -116,7 +118,7 @@ export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: 
   let tails: readonly TreeRange[] | undefined;
   let narrowedCount = 0;
   for (const [place, name] of names.entries()) {
-    let own = query.where.filter((one) => canNarrow(one) && fieldIdentity(one.field) === name);
+    let own = tests.filter((one) => canNarrow(one) && comparedIdentity(one) === name);
     if (hasArrays(place) && own.length > 1) {
       own = [own.find(({ operator }) => operator === "=") ?? own[0]];
     }
@@ -144,12 +146,12 @@ export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: 
   const given: number[] = [];
   let orderedCount = 0;
   const nextFree = () => constants.indexOf(undefined, orderedCount);
-  for (const { field, isFalling } of query.order) {
-    const place = names.indexOf(fieldIdentity(field));
+  for (const by of query.order) {
+    const place = names.indexOf(comparedIdentity(by));
     if (place < 0 || given.includes(place) || (hasArrays(place) && place < narrowedCount)) break;
     if (constants[place] === undefined) {
       if (place !== nextFree()) break;
-      falling[place] = isFalling;
+      falling[place] = by.isFalling;
       orderedCount = place + 1;
     }
     given.push(place);
@@ -209,7 +211,7 @@ export function compareParts(
 
 /** Tells whether a condition leaves out entries of an index. An object is there, though its entry has no value. */
 export function canNarrow({ operator, isNegated }: FieldCondition): boolean {
-  return (operator === "there") === isNegated;
+  return (operator === "there") === isNegated && operator !== "*=";
 }
 
 /** Returns the spans of the values that may meet a condition, in order. */
@@ -225,6 +227,7 @@ function spansOfValues({ operator, operands }: FieldCondition): TreeRange[] {
   const span = {
     // Without the byte that ends a text.
     "^=": { start: start.slice(0, -1), end: endOfPrefix(start.slice(0, -1)) },
+    "*=": type,
     "<": { start: type.start, end: start },
     "<=": { start: type.start, end },
     ">": { start: end, end: type.end },

@@ -7,6 +7,9 @@
  * together. If the path does not order ties, the group in which the page ends is counted too (`ties.ts`). A path
  * without the order sorts up to a page of matches in every step, and each match beyond one page costs 1 more.
  *
+ * A disjunction narrows no path. If the best paths of its branches (`branchesOf`) cost less together, the lane is
+ * split, and each branch is a lane with a plan of its own.
+ *
  * Planning stays cheaper than the query. A path that surely costs little is taken at once, and a part of the sample
  * is tried before the whole.
  *
@@ -27,7 +30,8 @@ import {
 import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "../documents/filter.ts";
-import type { FieldCondition } from "../documents/language.ts";
+import { branchesOf, type Condition, isOfField } from "../documents/conditions.ts";
+import { keySpansOf } from "./key_spans.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
 import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
 import { mayHaveOdd, oddSpanOf, PathCursor, startOf } from "./path_cursor.ts";
@@ -39,6 +43,8 @@ import type { Estimate, Plan, PlanWishes } from "../api/query_plan.ts";
 
 /** A query that needs a plan. */
 export interface PlanRequest extends PathQuery, PlanWishes {
+  /** The range of the spans of keys. Without it, the lane is not split. */
+  readonly range?: KeyRange;
   readonly at: number;
   /** Matches at which a walk in their order ends; 0 if it counts all. */
   readonly wantedCount: number;
@@ -82,10 +88,42 @@ const gapCount = 4;
 const blindShare = 0.25;
 /** The entries and pauses of a path that are read to find the group in which a page ends. */
 const peekedCountMax = 128;
+/** Most branches that are planned for one lane, over all its disjunctions. */
+const branchCountMax = 8;
 
 /** Plans a query. @throws {StorageError} */
 export function planOf(request: PlanRequest, source: PlanSource): Plan & { readonly path: Path } {
-  const { query, keySpans, at, within, isExplained = false } = request;
+  const { query, keySpans, within, isExplained = false } = request;
+  const { paths, forced } = pathsOf(request, source);
+  const isOrderGiven = query.order.length > 0 &&
+    (forced ? [forced] : paths).some(({ orderedCount }) => orderedCount > 0);
+  const costing = new Costing(request, source, paths);
+  const path = forced ??
+    (paths.length === 1 ? paths[0] : costing.plainPath() ?? costing.bestPath());
+  const maySplit = !forced && !request.isBranch && !query.where.every(isOfField);
+  const splitAt = maySplit ? cheapestSplit(request, source, costing.estimates()[0]) : undefined;
+  const plan = { path, index: path.index, isOrderGiven, splitAt };
+  if (!isExplained) return plan;
+  const all = costing.estimates();
+  // A sample may be of a wider prefix, and tells how much of that has changed.
+  const samples = within === undefined ? samplesOver(source, keySpans) : [];
+  const isChosen = ({ index }: Estimate) => index === path.index;
+  return {
+    ...plan,
+    estimates: [...all.filter(isChosen), ...all.filter((one) => !isChosen(one))],
+    statistics: samples.length === 0 ? undefined : {
+      ageMs: Math.max(...samples.map(({ ageMs }) => ageMs)),
+      changed: Math.max(...samples.map(({ changed }) => changed)),
+    },
+  };
+}
+
+/** Returns the paths that may be chosen, the scan first, and the one that the request forces. */
+function pathsOf(
+  request: PlanRequest,
+  source: PlanSource,
+): { readonly paths: readonly Path[]; readonly forced: Path | undefined } {
+  const { keySpans, at, within } = request;
   const scan = scanPath(request);
   let spanCount = 0;
   const ofIndexes: Path[] = [];
@@ -110,24 +148,36 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
       path === forced || path.met.length + path.orderedCount > 0 || hasGroupValues(path, request)
     ),
   ];
-  const isOrderGiven = query.order.length > 0 &&
-    (forced ? [forced] : paths).some(({ orderedCount }) => orderedCount > 0);
-  const costing = new Costing(request, source, paths);
-  const path = forced ?? (paths.length === 1 ? scan : costing.plainPath() ?? costing.bestPath());
-  const plan = { path, index: path.index, isOrderGiven };
-  if (!isExplained) return plan;
-  const all = costing.estimates();
-  // A sample may be of a wider prefix, and tells how much of that has changed.
-  const samples = within === undefined ? samplesOver(source, keySpans) : [];
-  const isChosen = ({ index }: Estimate) => index === path.index;
-  return {
-    ...plan,
-    estimates: [...all.filter(isChosen), ...all.filter((one) => !isChosen(one))],
-    statistics: samples.length === 0 ? undefined : {
-      ageMs: Math.max(...samples.map(({ ageMs }) => ageMs)),
-      changed: Math.max(...samples.map(({ changed }) => changed)),
-    },
-  };
+  return { paths, forced };
+}
+
+/** Returns the place of the disjunction whose branches cost least, if they are better than the best single path. */
+function cheapestSplit(
+  request: PlanRequest,
+  source: PlanSource,
+  single: Estimate,
+): number | undefined {
+  const { query, range, examinedCountMax = Infinity } = request;
+  if (range === undefined) return undefined;
+  let splitAt: number | undefined;
+  let leastCost = single.examinedCount > examinedCountMax ? Infinity : single.cost;
+  let leftCount = branchCountMax;
+  for (const place of query.where.keys()) {
+    const branches = branchesOf(query.where, place);
+    if (branches.length === 0 || branches.length > leftCount) continue;
+    leftCount -= branches.length;
+    let cost = 0;
+    let examinedCount = 0;
+    for (const where of branches) {
+      const branch = { ...request, query: { ...query, where }, keySpans: keySpansOf(range, where) };
+      const [best] = new Costing(branch, source, pathsOf(branch, source).paths).estimates();
+      examinedCount += best.examinedCount;
+      cost += examinedCount > examinedCountMax ? Infinity : best.cost;
+      if (cost >= leastCost) break;
+    }
+    if (cost < leastCost) [splitAt, leastCost] = [place, cost];
+  }
+  return splitAt;
 }
 
 /** Tells whether the entries of a path have the values that a query groups by, and no key has several. */
@@ -354,7 +404,7 @@ function inKeys({ count, keyShare }: Counted): number {
 
 /** Returns the share of matches in a path, if fields had nothing to do with each other. */
 function guessedShare(
-  where: readonly FieldCondition[],
+  where: readonly Condition[],
   { path }: Counted,
   all: readonly Counted[],
 ): number {
@@ -366,7 +416,12 @@ function guessedShare(
     share *= Math.min(1, inKeys(other) / Math.max(1, all[0].count));
     left = left.filter((one) => !met.includes(one));
   }
-  for (const { field, operator, isNegated } of left) {
+  for (const one of left) {
+    if (!isOfField(one)) {
+      if (!one.isNegated) share *= Math.min(0.5, 0.1 * one.anyOf.length);
+      continue;
+    }
+    const { field, operator, isNegated } = one;
     // Most conditions on the key have narrowed the spans of keys already.
     if (typeof field !== "number") share *= operator === "=" && !isNegated ? 0.1 : 0.5;
   }
@@ -374,12 +429,14 @@ function guessedShare(
 }
 
 function meeting(
-  conditions: readonly FieldCondition[],
+  conditions: readonly Condition[],
   entries: readonly SampledEntry[],
 ): readonly SampledEntry[] {
   if (conditions.length === 0) return entries;
   const filter = new Filter(conditions);
-  return entries.filter(({ key, document }) => filter.takesKey(key) && filter.takesValue(document));
+  return entries.filter(({ key, document }) =>
+    filter.takesKey(key) && filter.takesValue(document, key)
+  );
 }
 
 /** Returns about so many entries of samples at most, all of the same weight. */

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { allTests, mapTests } from "../documents/conditions.ts";
 import { type FieldPath, isWholeValue } from "../documents/fields.ts";
 import type { Query } from "../documents/language.ts";
 import { hasPosition } from "../documents/positions.ts";
@@ -38,7 +39,7 @@ export function mapQueryFields(
   );
   return {
     ...query,
-    where: where.map(converted),
+    where: mapTests(where, converted),
     order: order.map(converted),
     select: select?.map(convert),
     group: group === undefined ? undefined : convert(group),
@@ -52,7 +53,7 @@ function hasField(
   test: (field: FieldPath) => boolean,
 ): boolean {
   const testPart = ({ field }: { readonly field: FieldPath }): boolean => test(field);
-  return where.some(testPart) || order.some(testPart) || !!select?.some(test) ||
+  return allTests(where).some(testPart) || order.some(testPart) || !!select?.some(test) ||
     (group !== undefined && test(group)) ||
     (totals !== undefined && (totals.groupBy.some(test) || totals.measures.some(testPart)));
 }

@@ -12,6 +12,7 @@ import {
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
+import { comparedValues } from "../documents/folding.ts";
 import type { OrderField, Rank } from "../documents/language.ts";
 
 export type { Rank };
@@ -46,9 +47,7 @@ export function rankOf(
   key: string,
   document: Document | undefined,
 ): Rank {
-  const values = order.map(({ field, isFalling }) =>
-    firstOf(valuesOf(field, key, document), isFalling)
-  );
+  const values = order.map((by) => firstOf(valuesOf(by.field, key, document), by));
   return { key, values };
 }
 
@@ -59,16 +58,19 @@ export function* rankInSteps(
   document: Document | undefined,
 ): Steps<Rank> {
   const values: FieldValue[] = [];
-  for (const { field, isFalling } of order) {
-    values.push(firstOf(yield* valuesInSteps(field, key, document), isFalling));
-  }
+  for (const by of order) values.push(firstOf(yield* valuesInSteps(by.field, key, document), by));
   return { key, values };
 }
 
 /** Returns the value by which a field is ranked. */
-export function firstOf(values: readonly FieldValue[], isFalling: boolean): FieldValue {
+export function firstOf(
+  values: readonly FieldValue[],
+  { isFalling, isFolded }: OrderField,
+): FieldValue {
   let first: FieldValue = null;
-  for (const value of values) if (compareIn(isFalling, value, first) < 0) first = value;
+  for (const value of comparedValues(values, isFolded)) {
+    if (compareIn(isFalling, value, first) < 0) first = value;
+  }
   return first;
 }
 

@@ -3,7 +3,8 @@
  *
  * A lane is the trees of this node, or one placed shard. In each round every lane that may still add something takes
  * a step (`step.ts`). Between the steps a query keeps only what it would answer now. If a client may read only some
- * parts of the range, each part has lanes of its own.
+ * parts of the range, each part has lanes of its own. The planner may replace a lane with one for each branch of a
+ * disjunction. No key matches in two of them.
  *
  * Invariants:
  *
@@ -18,6 +19,8 @@ import { ShardError } from "../model/errors.ts";
 import type { QueryOptions, QueryResult } from "../api/database.ts";
 import { checkDeadline } from "../model/failures.ts";
 import { commonRange, type KeyRange } from "../model/key_codec.ts";
+import { branchesOf } from "../documents/conditions.ts";
+import type { Query } from "../documents/language.ts";
 import { compareValues, type FieldValue } from "../documents/fields.ts";
 import { unreservedSizeBytesMax } from "./examiner.ts";
 import { type Frontier, hasPassed, itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
@@ -38,6 +41,8 @@ export type Lane = (step: QueryStep) => Promise<StepResult>;
 /** The way that a lane has come. */
 interface Progress {
   readonly range: KeyRange;
+  /** Set for a branch: its query, the plan that it replaces, and its number among its siblings. */
+  readonly branch?: { readonly query: Query; readonly parent: Plan; readonly number: number };
   /** The keys around its range that the client may read; undefined for all. */
   readonly within?: KeyRange;
   /** Undefined before the first step. */
@@ -114,6 +119,18 @@ export async function runQuery(
   /** The lanes that may add something. */
   const open = new Map<Progress, Lane>();
   for (const [progress, lane] of all) open.set(progress, lane);
+  const split = (progress: Progress, lane: Lane, parent: Plan): void => {
+    const { range, within } = progress;
+    const branches = branchesOf(query.where, parent.splitAt ?? 0).map((where, number) =>
+      newProgress({ range, within, branch: { query: { ...query, where }, parent, number } })
+    );
+    all.splice(
+      all.findIndex(([one]) => one === progress),
+      1,
+      ...branches.map((one): [Progress, Lane] => [one, lane]),
+    );
+    for (const one of branches) open.set(one, lane);
+  };
   const isPast = (rank: Rank, { frontier }: Progress) =>
     frontier !== undefined && hasPassed(ordering, frontier, rank);
   const isSure = (rank: Rank) => {
@@ -135,11 +152,11 @@ export async function runQuery(
     const examinedSizeBytesMax = Math.ceil(Math.min(roundSizeBytesMax, sizeBytesMax) / open.size);
     let mustRestart = false;
     await Promise.all([...open].map(async ([progress, lane]) => {
-      const { range, within, plan, last, position, tieScan } = progress;
+      const { range, within, branch, plan, last, position, tieScan } = progress;
       const index = plan?.index;
       // Spreading objects here would cost as much as reading ten entries.
       const result = await lane({
-        query,
+        query: branch?.query ?? query,
         at,
         after: progress.after ?? after,
         tieScan: tieScannedCount < examinedCountMax ? tieScan : undefined,
@@ -149,13 +166,17 @@ export async function runQuery(
         limit: limit && limit + 1,
         examinedCountMax: countMax,
         examinedSizeBytesMax,
-        wishes: index ? undefined : within === undefined ? wishes : { ...wishes, within },
+        wishes: index
+          ? undefined
+          : (within ?? branch) === undefined
+          ? wishes
+          : { ...wishes, within, isBranch: branch !== undefined },
         range: index ? range : restOf(range, { last, isReverse }),
         course: position
           ? { index, position }
           : index
           ? { index, last }
-          : roundCount > 0
+          : roundCount > (branch ? 1 : 0)
           ? {}
           : undefined,
       });
@@ -169,6 +190,7 @@ export async function runQuery(
       const isKeyWalk = isByKey && progress.plan?.index === undefined;
       progress.frontier = isKeyWalk ? { key: result.reached, values: [] } : result.frontier;
       if (result.reached === undefined) open.delete(progress);
+      if (result.plan?.splitAt !== undefined) split(progress, lane, result.plan);
       const itemsSizeBytes =
         (ranking.kept.length + (totals?.groupCount ?? groups.size)) * itemSizeBytes +
         (totals?.sizeBytes ?? 0);
@@ -212,15 +234,25 @@ export async function runQuery(
     stoppedBy: totals?.failure?.limit ??
       (hasTooManyGroups() ? "groups" : isStopped ? "examined" : undefined),
     reached: isStopped ? reached : undefined,
-    plans: all.map(([{ plan }]) => plan ?? { index: undefined, isOrderGiven: false }),
+    plans: all.map(([progress]) => finalPlanOf(progress)),
     invalidCount: query.isValidation ? invalidCount : undefined,
   };
 }
 
-function newProgress({ range, within }: Pick<Progress, "range" | "within">): Progress {
+function finalPlanOf({ plan = { index: undefined, isOrderGiven: false }, branch }: Progress): Plan {
+  if (branch === undefined) return plan;
+  const { isOrderGiven, estimates = [] } = branch.parent;
+  const rivals = branch.number === 0 ? estimates : [];
+  return { ...plan, isOrderGiven: isOrderGiven || plan.isOrderGiven, rivals };
+}
+
+function newProgress(
+  { range, within, branch }: Pick<Progress, "range" | "within" | "branch">,
+): Progress {
   return {
     range,
     within,
+    branch,
     plan: undefined,
     last: undefined,
     position: undefined,

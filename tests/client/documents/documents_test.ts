@@ -28,6 +28,7 @@ const scalar = fc.constantFrom<string | number | boolean>(
   "",
   "a",
   "ab",
+  "aB",
   "1",
   "\u{1f642}",
   "\uff5e",
@@ -50,13 +51,20 @@ const field = fc.oneof(
   name,
   fc.array(name, { minLength: 1, maxLength: 2 }).map((names) => names.join(".")),
 );
-const condition = fc.oneof(
+const fieldTest = fc.oneof(
   fc.tuple(fc.constantFrom("", "!"), field).map((parts) => parts.join("")),
   fc.tuple(
-    fc.oneof(field, field, fc.constant("/2")),
-    fc.constantFrom("=", "!=", "<", "<=", ">", ">=", "^=", ":0,"),
+    fc.oneof(field, field, fc.constant("/2"))
+      .chain((one) => fc.constantFrom(one, one, `nocase(${one})`)),
+    fc.constantFrom("=", "!=", "<", "<=", ">", ">=", "^=", "*=", ":0,"),
     fc.oneof(scalar.map(String), scalar.map((value) => JSON.stringify(value))),
   ).map((parts) => parts.join("")).filter(hasValidQuoting),
+);
+const condition = fc.oneof(
+  fieldTest,
+  fc.tuple(fieldTest, fieldTest, fieldTest).chain(([a, b, c]) =>
+    fc.constantFrom(`(${a} or ${b})`, `(${a} or ${b} and ${c})`, `((${a} or ${b}) and ${c})`)
+  ),
 );
 const pointer = fc.array(fc.oneof(name, fc.constantFrom("-", "1")), { maxLength: 2 })
   .map((names) => names.map((one) => `/${one}`).join(""));

@@ -67,6 +67,15 @@ class Documents(NodeTest):
         self.assertIsNone(self.db.page(self.prefix, order="-n", after=last.after).after)
         self.assertRaises(InvalidError, self.db.page, self.prefix, after=first.after)
 
+    def test_alternatives_substrings_and_case(self):
+        for name in ("Ada", "Bob", "Cy or Di"):
+            self.db.set(self.prefix + name[0], {"name": name})
+        both = {"and": [("name", "*=", " or "), ("age", "is", None)]}
+        where = [{"or": [("nocase(name)", "==", "ADA"), both]}]
+        self.assertEqual([one.key[-1] for one in self.db.list(self.prefix, where=where)], ["A", "C"])
+        for wrong in ({"or": []}, {"not": [both]}, {"or": "name"}):
+            self.assertRaises(InvalidError, self.db.count, self.prefix, where=[wrong])
+
     def test_merges_patches_and_ttls(self):
         db, key = self.db, self.key
         self.assertRaises(ConflictError, db.merge, key, {"a": 1})

@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { memory } from "../../../client/memory.ts";
-import { type Client, connect } from "../../../client/mod.ts";
+import { type Client, type Condition, connect } from "../../../client/mod.ts";
 import { withNode } from "../../server/cli/harness.ts";
 
 const posts = { prefix: "post/" };
@@ -68,3 +68,56 @@ Deno.test("ankylo list prints the position after which it continues", () =>
     const { stdout } = await run([...list, "--after", after, "-o", "json"]);
     equal(idsOf(JSON.parse(stdout).entries), "103");
   }));
+
+Deno.test("lists, counts and checks take alternatives, substrings and nocase()", () =>
+  onBoth(async (db) => {
+    const cases: readonly (readonly [Condition, string])[] = [
+      [["title", "*=", "an"], "3"],
+      [["nocase(title)", "=", "STRAẞE"], "0"],
+      [["nocase(title)", "^=", "οδος"], "2"],
+      [["nocase(title)", ":", ["APPLE", "banana"]], "13"],
+      [{ or: [["title", "*=", " or (x"], ["!state"]] }, "23"],
+      [{ or: [["/2", "=", "0"], { and: [["at", "=", 2], ["nocase(title)", "*=", "PP"]] }] }, "01"],
+      [{ or: [["title", "=", '" or at="'], ["title", "=", "x) or (at"]] }, ""],
+    ];
+    for (const [condition, ids] of cases) {
+      const where = [condition];
+      equal(idsOf(await db.list(posts, { where }).toArray()), ids, JSON.stringify(where));
+      equal(await db.count(posts, { where }), ids.length);
+      for (const id of "0123") {
+        equal(await holds(db, `post/${id}`, where), ids.includes(id), `${id} ${ids}`);
+      }
+    }
+    equal(idsOf(await db.list(posts, { order: ["nocase(title)"] }).toArray()), "1302");
+    for (const condition of [{ or: [] }, {}, { or: ["a"], and: ["b"] }, { not: ["a"] }]) {
+      await rejects(db.count(posts, { where: [condition as Condition] }), { code: "invalid" });
+    }
+  }));
+
+Deno.test("a check with alternatives keeps the rules for counters, text and arrays", () =>
+  onBoth(async (db) => {
+    await db.set("n", 5);
+    await db.set("text", "Hello");
+    await db.set("shirt", { sizes: [{ name: "S", stock: 0 }, { name: "M", stock: 5 }] });
+    const cases = [
+      ["n", "(value<0 or .=5)", true],
+      ["n", "(value=5 or other=1)", false],
+      ["text", "nocase(.)*=ELL", true],
+      ["text", "(state!=paid or a=1)", false],
+      ["shirt", "(sizes.name=XL or sizes.stock>=1)", true],
+    ] as const;
+    for (const [key, text, isMet] of cases) equal(await holds(db, key, [text]), isMet, text);
+    for (const where of [
+      ["(a=1 or sizes.name=S and sizes.stock>=1)"],
+      ["nocase(sizes.name)=s", "(a=1 or sizes.stock>=1)"],
+    ]) {
+      await rejects(holds(db, "shirt", where), /different array element/);
+    }
+  }));
+
+async function holds(db: Client, key: string, where: readonly Condition[]): Promise<boolean> {
+  return await db.atomic().check(key, { where }).set("checked", 1).commit().then(
+    () => true,
+    (error) => error.code === "conflict" ? false : Promise.reject(error),
+  );
+}

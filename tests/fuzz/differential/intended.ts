@@ -156,6 +156,11 @@ export const intendedDifferences: readonly Intended[] = [
     hides: /^getHistory\.(body\.retentionMs|headers\.(content-encoding|vary))$/,
   },
   {
+    reason: "0.6.0 has no alternatives, substrings or nocase()",
+    setups: /previous/,
+    omits: ({ query, body }) => /nocase\(|\(n=1 or |city\*=/.test(JSON.stringify([query, body])),
+  },
+  {
     reason: "0.7.0 returns the position of a sorted page",
     setups: /previous/,
     hides: /^listKeys\.body\.after$/,

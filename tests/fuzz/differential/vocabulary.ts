@@ -12,6 +12,8 @@ import type { Delivery, Results } from "./results.ts";
 import { type Fields, namespaceLength } from "./step.ts";
 import type { Theme } from "./themes.ts";
 
+const newConditions = ["(n=1 or city=Graz and tags=a)", "city*=ra", "nocase(city)=GRAZ"];
+
 /** Where a value is needed. */
 export interface Place {
   readonly dice: Dice;
@@ -100,10 +102,21 @@ export const vocabulary: Readonly<Record<string, Draw>> = {
   "max_staleness": oneOf(["1m"]),
 
   "where": oneOf(
-    ["n>=0", "n>=1", "n<3", "city=Graz", "city!=Linz", "city^=G", "tags:a,b", "at.x", "!none"],
+    [
+      "n>=0",
+      "n>=1",
+      "n<3",
+      "city=Graz",
+      "city!=Linz",
+      "city^=G",
+      "tags:a,b",
+      "at.x",
+      "!none",
+      ...newConditions,
+    ],
     [".>1", "value>=1", "tags.0=a", "city='x'", "n>", `city=«x${limits.querySizeBytesMax}»`],
   ),
-  "order": oneOf(["n", "-n", "city,-n", "tags"], ["-.", "a,b,c,d", "a,b,c,d,e"]),
+  "order": oneOf(["n", "-n", "city,-n", "tags", "nocase(city)"], ["-.", "a,b,c,d", "a,b,c,d,e"]),
   "listKeys after": oneOf(['[1,"«ns»"]', '[null,""]', '["Graz",2,"«ns»k"]'], ["[]", "key"]),
   "select": field,
   "group": field,

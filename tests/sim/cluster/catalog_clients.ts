@@ -85,6 +85,12 @@ const questions: readonly Question[] = [
   { where: ["tags.0=x"], takes: ({ tags }) => tags[0] === "x" },
   { where: ["tags.1>=x"], order: "a", takes: ({ tags }) => tags.length > 1 },
   { where: ["!tags.1", "a>0"], takes: ({ a, tags }) => a > 0 && tags.length < 2 },
+  { where: ["(a=1 or tags=z)"], takes: ({ a, tags }) => a === 1 || tags.includes("z") },
+  {
+    where: ["(tags*=tt or a=0 and nocase(tags)=Y)"],
+    order: "-a",
+    takes: ({ a, tags }) => tags.includes(longTag) || (a === 0 && tags.includes("y")),
+  },
 ];
 
 /** The clients of one run, and what they were told. */
@@ -345,7 +351,9 @@ export class CatalogClients {
       const value = { bytes, contentType: "application/json" };
       return void await this.#run(member, { kind: "put", key: stockKey, value });
     }
-    const where = [this.#one(["sizes.1.stock!=0", "sizes.1.stock>=1"])];
+    const where = [
+      this.#one(["sizes.1.stock!=0", "sizes.1.stock>=1", "(sizes.1.stock:1,2 or a*=x)"]),
+    ];
     const field = ["sizes", "1", "stock"];
     await this.#run(
       member,

@@ -17,13 +17,14 @@ from .errors import InvalidError
 from .models import fields_of
 from .wire import Json, filled, name_of, text, time_of
 
-Condition = tuple[str, str, Any]
-"""Such as `("stock", ">=", 1)` or `("deleted", "is", None)`."""
+Condition = tuple[str, str, Any] | Mapping[str, Sequence[Any]]
+"""Such as `("stock", ">=", 1)`, `("deleted", "is", None)`, `{"or": [...]}` or `{"and": [...]}`."""
 
 Position = str | Sequence[Any]
 """The `after` of a page, or the sort values of an entry and then its key."""
 
-_OPERATORS = {"==": "=", "in": ":"} | {one: one for one in ("=", "!=", "<", "<=", ">", ">=", "^=")}
+_SIGNS = ("=", "!=", "<", "<=", ">", ">=", "^=", "*=")
+_OPERATORS = {"==": "=", "in": ":"} | {one: one for one in _SIGNS}
 _DEPTH_MAX = 200
 _BYTES = (bytes, bytearray, memoryview)
 _JSON_TYPES = (str, dict, list, tuple, int, float, type(None))
@@ -102,6 +103,11 @@ class Codec:
 
     def _condition(self, condition: Condition) -> str:
         expected = 'a list like [("stock", ">", 0)]'
+        if isinstance(condition, Mapping) and list(condition) in (["or"], ["and"]):
+            [(word, parts)] = condition.items()
+            if texts := self.conditions(parts):
+                return "(" + f" {word} ".join(texts) + ")"
+            expected = "at least one condition"
         if isinstance(condition, list | tuple) and len(condition) == 3:
             field, operator, operand = condition
             if operand is None:

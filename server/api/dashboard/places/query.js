@@ -21,9 +21,17 @@ import { onCtrlEnter, submitting } from "../core/actions.js";
 const pageSize = 100;
 const prefixOf = ({ prefix = "" }) => readTuple(prefix) ?? prefix;
 
-/** Removes the spaces around the operator of a condition such as `age >= 18`. */
+/** Removes the spaces around the operator of a test such as `age >= 18`. */
+const tightenTest = (test) =>
+  test.replace(/^([(\s]*(?:"(?:[^"\\]|\\.)*"|[^\s"=!<>^*:])+)\s*([!<>^*]?=|[<>:])\s*/, "$1$2");
+/** Within parentheses, a test ends before the next `and` or `or` outside quotes. */
 const tightenCondition = (line) =>
-  line.trim().replace(/^((?:"(?:[^"\\]|\\.)*"|[^\s"=!<>^:])+)\s*([!<>^]?=|[<>:])\s*/, "$1$2");
+  line.trim().startsWith("(")
+    ? line.trim().replace(
+      /((?:"(?:[^"\\]|\\.)*"|[^"])+?)( (?:and|or) |$)/gi,
+      (_, test, word) => tightenTest(test) + word,
+    )
+    : tightenTest(line.trim());
 const tightenList = (text = "") =>
   text.trim().replace(/("(?:[^"\\]|\\.)*")|\s*(,)\s*/g, "$1$2") || undefined;
 
@@ -100,6 +108,8 @@ function QueryForm({ query, run }) {
       <button class="main">Run query</button>
       <span class="soft small">
         Examples: <code>city=Graz</code>, <code>${"age>=18"}</code>, <code>name^=Ad</code> (starts with),${" "}
+        <code>name*=da</code> (contains), <code>nocase(name)=ada</code> (any case),${" "}
+        <code>(city=Graz or age=18)</code>,${" "}
         <code>size:S,M</code> (in), <code>!email</code> (absent), <code>${".>5"}</code> (whole value)
       </span>
     </div>

@@ -12,12 +12,14 @@ import {
   type FieldPath,
   fieldsOfQuery,
   fieldText,
+  isOfKey,
   isSumState,
   type KeyRange,
   parseIndexFields,
   queriedValueOf,
   type Query,
   type QueryResult,
+  requiredTests,
   valuesOf,
 } from "../../../node/mod.ts";
 import { excerpt, warningCountMax } from "../../../formats/warnings.ts";
@@ -55,9 +57,9 @@ function unprovenFields(query: Query, found: QueryResult): FieldPath[] {
   const { where, group, totals } = query;
   const rows = found.totals?.rows ?? [];
   const proven = [
-    ...where.filter(({ isNegated }) => !isNegated && found.matchedCount > 0).map(({ field }) =>
-      field
-    ),
+    ...requiredTests(where).filter(({ isNegated }) => !isNegated && found.matchedCount > 0).map((
+      { field },
+    ) => field),
     ...group !== undefined && found.groups.some(({ value }) => value !== null) ? [group] : [],
     ...totals?.groupBy.filter((_, at) => rows.some(([values]) => values[at] !== null)) ?? [],
     ...totals?.measures.filter((_, at) =>
@@ -91,7 +93,7 @@ async function isUnknown(
   },
 ): Promise<boolean> {
   const exists = { field, operator: "there", operands: [], isNegated: false } as const;
-  const ofKey = query.where.filter(({ field }) => typeof field === "number");
+  const ofKey = query.where.filter(isOfKey);
   const index = found.plans.find(({ index }) => index !== undefined)?.index?.fields;
   const scan = { index: "", examinedCountMax: index === undefined ? Infinity : scannedCountMax };
   const scanned = await probe({ where: [...ofKey, exists], order: [] }, scan);
@@ -102,7 +104,7 @@ async function isUnknown(
   if (found.examinedCount === 0) return false;
   // The range is too large to scan, so only the part of the index that the query has read is searched.
   const indexed = parseIndexFields(index).map(fieldText);
-  const ofIndex = query.where.filter(({ field, isNegated }) =>
+  const ofIndex = requiredTests(query.where).filter(({ field, isNegated }) =>
     typeof field === "number" || (!isNegated && indexed.includes(fieldText(field)))
   );
   const options = { index, examinedCountMax: found.examinedCount };

@@ -7,12 +7,17 @@
  * @module
  */
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
-import { fieldText, type Query, type QueryResult } from "../../../node/mod.ts";
+import {
+  allTests,
+  type FieldCondition as Condition,
+  fieldText,
+  type QueryResult,
+  requiredTests,
+} from "../../../node/mod.ts";
 import { excerpt } from "../../../formats/warnings.ts";
 import { adviseByProbes, type Probe } from "./query_probes.ts";
 import type { QueryRequest } from "./query_plans.ts";
 
-type Condition = Query["where"][number];
 type Test = Pick<Condition, "operator" | "operands">;
 
 /** The tests for a value of the operand's type and for one of the other, with the remedy. */
@@ -55,9 +60,10 @@ export function warnOfMistypedOperands(
   request: QueryRequest,
   found: QueryResult,
 ): void {
-  // A match proves the types of all conditions but the negated ones.
-  const suspects = request.query.where.filter(({ isNegated }) =>
-    isNegated || found.matchedCount === 0
+  // A match proves the types of all conditions but the negated ones and the alternatives.
+  const { where } = request.query;
+  const suspects = allTests(where).filter((test) =>
+    test.isNegated || found.matchedCount === 0 || !requiredTests(where).includes(test)
   ).flatMap(({ field, operands }) => {
     const [mismatch, ...others] = new Set(operands.map(mismatchOf));
     const isSuspect = mismatch !== undefined && others.length === 0 && typeof field !== "number";

@@ -7,9 +7,12 @@
  * @module
  */
 import {
+  checkTestCount,
+  type FieldCondition,
   fieldText,
   groupCountMax,
   indexFieldsText,
+  isOfKey,
   type KeyRange,
   parseCondition,
   parseIndexFields,
@@ -20,6 +23,7 @@ import {
   type QueryOptions,
   type QueryResult,
   QuerySyntaxError,
+  requiredTests,
   restOf,
   type SnapshotHold,
   type StoredEntry,
@@ -115,11 +119,9 @@ export function parseAt<Part>(place: Place, parse: () => Part): Part {
   }
 }
 
-/** Checks the quoting of conditions. @param where UTF-8, one character a byte. @throws {RequestError} */
+/** Checks the quoting and the number of tests. @param where UTF-8, one character a byte. @throws {RequestError} */
 export function checkOperands(place: Place, where: readonly string[]): void {
-  for (const condition of where) {
-    parseAt(place, () => parseNewCondition(keyText(condition) ?? ""));
-  }
+  parseAt(place, () => checkTestCount(where.map((one) => parseNewCondition(keyText(one) ?? ""))));
 }
 
 /** Returns the fields of an index in their one spelling. @throws {RequestError} `invalid_request`. */
@@ -143,8 +145,11 @@ export function parseQuery(
     if (text === undefined) throw unreadable({ parameter }, "it is not UTF-8");
     return parseAt({ parameter }, () => parse(text));
   };
+  const conditions = where.map((condition) => read("where", condition, parseCondition));
+  // A cursor has conditions too.
+  parseAt({ parameter: "where" }, () => checkTestCount(conditions));
   return {
-    where: where.map((condition) => read("where", condition, parseCondition)),
+    where: conditions,
     order: order === undefined ? [] : read("order", order, parseOrder),
     select: select === undefined ? undefined : read("select", select, parseSelected),
     ...parseTotals(given, read),
@@ -219,7 +224,7 @@ function validate(
   { range, query }: QueryRequest,
   { version: at, examinedCount }: QueryResult,
 ): Promise<QueryResult> {
-  const where = query.where.filter(({ field }) => typeof field === "number");
+  const where = query.where.filter(isOfKey);
   const countMin = Math.min(validatedCountMin, exchange.context.config.queryEntryCountMax);
   return run(exchange, range, {
     query: { where, order: [], isValidation: true },
@@ -238,9 +243,9 @@ async function fieldAdvice(
   { range, query }: QueryRequest,
   at: number,
 ): Promise<string | undefined> {
-  for (const { field, operands, isNegated } of query.where) {
+  for (const { field, operands, isNegated } of requiredTests(query.where)) {
     if (isNegated || typeof field === "number") continue;
-    const tryFirst = (test: Pick<Query["where"][number], "operator" | "operands">) =>
+    const tryFirst = (test: Pick<FieldCondition, "operator" | "operands">) =>
       run(exchange, range, {
         ...{ query: { where: [{ field, isNegated, ...test }], order: [] }, at, index: "" },
         ...{ limit: 0, isSample: true, examinedCountMax: sampleCount },

@@ -130,8 +130,9 @@ export async function explanationOf(
   const { plans, examinedCount, matchedCount, version } = found;
   const lists = plans.map(({ estimates = [] }) => estimates);
   const chosen = lists.flatMap((estimates) => estimates.slice(0, 1));
+  const considered = plans.flatMap(({ rivals, estimates = [] }) => rivals ?? estimates);
   const plan = shown(chosen);
-  const rivals = [...Map.groupBy(lists.flat(), planText).values()].map(shown)
+  const rivals = [...Map.groupBy(considered, planText).values()].map(shown)
     .filter((rival) => rival.plan !== plan.plan).sort((left, right) => left.cost - right.cost);
   const samples = plans.flatMap(({ statistics }) => statistics ?? []);
   const catalog = await catalogOf(exchange);

@@ -210,7 +210,7 @@ export function rangeRoutes(
         tuples: "With delimiter, group Deno KV keys by their next part",
         colons: "With delimiter=/, also end folders at colons, except in URLs and timestamps",
         where:
-          "Filter condition; repeat it to combine conditions with AND. The field . is the whole value",
+          "Filter condition; repeat it to combine conditions with AND, and write OR as (a=1 or b=2). The field . is the whole value",
         order: "Sort fields; a leading - sorts in descending order, so -. ranks counters",
         after:
           "With order, start after this position: a page's after, or a JSON array of the sort values and the key",

@@ -16,6 +16,7 @@ import { crc32 } from "node:zlib";
 import {
   bytesOfText,
   type FieldValue,
+  folded,
   numberOfText,
   type Query,
   type QueryOptions,
@@ -100,7 +101,7 @@ export async function rankAt(
     )
     : undefined;
   const whole = values.map((value, place) => {
-    if (!isCut(value)) return value;
+    if (!isCut(value)) return order[place].isFolded ? folded(value) : value;
     const text = stored?.lastRank?.values[place];
     const isSame = typeof text === "string" && text.startsWith(value.start) &&
       checksumOf(text) === value.checksum;

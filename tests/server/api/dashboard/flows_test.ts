@@ -89,7 +89,9 @@ async function query({ page, east }: Visit): Promise<void> {
   await page.getByLabel("Conditions").fill("=1");
   await click(page, "Run query");
   await sees(page, "[role=alert]", "where");
-  await page.getByLabel("Conditions").fill("city = New York+\n\nage>=18");
+  await page.getByLabel("Conditions").fill(
+    'city = New York+\n\n(age >= 18 or nocase(city) *= "x or y = z")',
+  );
   await page.getByLabel("Select fields").fill("id, city");
   await click(page, "Run query");
   await sees(page, "td.number", id);

@@ -71,6 +71,16 @@ for (const [setup, flags] of Object.entries(setups)) {
       await untilRow("listKeys order/* where state=?", ({ advice }) => advice === null);
     });
     const authorization = `Bearer ${rootToken}`;
+    await test.step("alternatives, substrings and positions leave no value in a shape", async () => {
+      const where = '(nocase(a)*=secret or !b and c:"secret or x",2)';
+      const rest = ["--where", "d*=secret", "--order", "e", "--after", '["secret","secret"]'];
+      await root.cli(["list", "user/", "--where", where, ...rest]);
+      await untilRow(
+        "listKeys user/* where (nocase(a)*=? or !b and c:?) and d*=? order e",
+        ({ calls }) => calls === 1,
+      );
+      ok(!JSON.stringify(await top()).includes("secret"));
+    });
     await test.step("a stream counts to its end", async () => {
       const headers = { authorization, accept: "application/x-ndjson" };
       const { length } = await (await fetch(`${root.url}/v1/kv?prefix=order/`, { headers })).text();

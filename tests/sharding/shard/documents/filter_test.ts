@@ -28,7 +28,7 @@ Deno.test("Filter.takesValue() reads a field once, however many conditions it ha
     },
   };
   const takes = (...conditions: string[]) =>
-    new Filter(conditions.map(parseCondition)).takesValue({ json: "", object });
+    new Filter(conditions.map(parseCondition)).takesValue({ json: "", object }, "");
   equal(takes("a>4", "!b", "a<2", '"a"!=3'), true);
   equal(readCount, 1);
   equal(takes("a>4", "a!=1"), false);

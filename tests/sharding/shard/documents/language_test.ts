@@ -1,4 +1,5 @@
 import { deepEqual, throws } from "node:assert/strict";
+import { allTests } from "../../../../sharding/shard/documents/conditions.ts";
 import {
   parseCondition,
   parseGroupFields,
@@ -25,7 +26,7 @@ Deno.test("parseCondition() cuts at the first operator, and takes all the rest a
     'a:1,"2,3",,true,"x': [1, "2,3", "", true, '"x'],
   };
   for (const [text, operands] of Object.entries(cases)) {
-    deepEqual(parseCondition(text).operands, operands, text);
+    deepEqual(allTests([parseCondition(text)])[0].operands, operands, text);
   }
   deepEqual(parseCondition('a."b=c".d-e!=1'), {
     field: ["a", "b=c", "d-e"],

@@ -32,7 +32,7 @@ for (
       return all;
     };
     const filter = new Filter(where);
-    const wanted = tree.entries.filter(({ document }) => filter.takesValue(document))
+    const wanted = tree.entries.filter(({ key, document }) => filter.takesValue(document, key))
       .map(({ key, document }) => rankOf(order, key, document))
       .sort((left, right) => compareRanks({ order, isReverse: false }, left, right));
     const all = walk([], Infinity);

@@ -1,4 +1,5 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
+import { allTests } from "../../../../sharding/shard/documents/conditions.ts";
 import { documentOf } from "../../../../sharding/shard/documents/fields.ts";
 import { parseCondition } from "../../../../sharding/shard/documents/language.ts";
 import {
@@ -35,7 +36,7 @@ Deno.test("steps and their results are sent as release 0.6.0 sends them", async 
   const result = await askForStep({ ...step, course: { index } }, (sent) => {
     const { query: { rules, where }, hasPositions, course } = sent;
     deepEqual(
-      [rules, where[0].field, hasPositions, course],
+      [rules, allTests(where)[0].field, hasPositions, course],
       ["exact", ["t", "0"], true, {
         index: flagged,
       }],

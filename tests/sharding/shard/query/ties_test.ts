@@ -78,7 +78,7 @@ async function checkPages(
   const { query } = askedOf(text);
   const filter = new Filter(query.where);
   const wanted = rows.map(({ key, envelope }) => ({ key, document: documentIn(envelope) }))
-    .filter(({ key, document }) => filter.takesKey(key) && filter.takesValue(document))
+    .filter(({ key, document }) => filter.takesKey(key) && filter.takesValue(document, key))
     .map(({ key, document }) => rankOf(query.order, key, document))
     .sort((left, right) => compareRanks({ order: query.order, isReverse: reverse }, left, right));
   const options = { query, at: 1, reverse, limit, index, examinedCountMax, isExplained: true };

@@ -24,10 +24,19 @@ export interface Seen {
   readonly object?: object;
 }
 
+/** A condition: a test of a field or, with `anyOf`, alternatives in place of that. */
+export interface Clause {
+  readonly path: Path;
+  readonly sign: string;
+  readonly operands: Plain[];
+  readonly isFolded?: boolean;
+  readonly anyOf?: readonly (readonly Clause[])[];
+}
+
 /** A query as data. */
 export interface Asked {
-  readonly where: readonly { path: Path; sign: string; operands: Plain[] }[];
-  readonly order: readonly { path: Path; isFalling: boolean }[];
+  readonly where: readonly Clause[];
+  readonly order: readonly { path: Path; isFalling: boolean; isFolded?: boolean }[];
   readonly select?: readonly (readonly string[])[];
   readonly group?: Path;
 }
@@ -35,17 +44,19 @@ export interface Asked {
 const names = ["a", "a", "a", "b", "b", "c", "é", "x y", "a.b", "length", "constructor"];
 const texts = [
   ...["", "a", "ab", "b", "1", "true", "null", "a,b", 'say "a":1', "\\", "é", "a&b=c"],
+  // The Kelvin sign folds to a shorter text.
+  ...["A", "aB", "É", "k", "\u212a", "a or (b"],
   // In UTF-16 these two have the other order.
   ...["\uffee", "😀"],
   // Entries of indexes escape the first, and have no room for the second.
   ...["a\0\x01\x02", "a".repeat(300)],
 ];
 const plains: Plain[] = [...texts, true, false, 0, 1, 1, 2, -1, 1.5, 10, 1e21];
-const segments = ["a", "ab", "1", "10", "2", "é", "", "a-1"];
+const segments = ["a", "ab", "1", "10", "2", "é", "", "a-1", "A"];
 /** Fields that never have arrays, with few values: so indexes have many ties, and give orders. */
 const flatNames = ["p", "q"];
-const flatPlains: Plain[] = [0, 1, 1, 1, 2, "a", "ab", true];
-const signs = ["=", "=", "!=", "<", "<=", ">", ">=", "^=", ":", "there", "absent"];
+const flatPlains: Plain[] = [0, 1, 1, 1, 2, "a", "ab", "A", true];
+const signs = ["=", "=", "!=", "<", "<=", ">", ">=", "^=", "*=", ":", "there", "absent"];
 
 /** The fields of a value of Deno KV that lists show as bytes. */
 export const inexactFields = { a: 1, b: "1970-01-01T00:00:00.000Z" };
@@ -99,9 +110,9 @@ export class Drawer {
   }
 
   asked(): Asked {
-    const where = this.some(0, this.pick([1, 1, 3]), () => this.#condition(this.path()));
+    const where = this.some(0, this.pick([1, 1, 3]), () => this.#clause(() => this.path()));
     const order = this.some(0, this.pick([0, 1, 4]), () => (
-      { path: this.path(), isFalling: this.pick([true, false]) }
+      { path: this.path(), isFalling: this.pick([true, false]), isFolded: this.#isFolded() }
     ));
     const select = this.pick([0, 0, 1]) ? this.some(1, 3, () => this.#names()) : undefined;
     return { where, order, select };
@@ -130,6 +141,7 @@ export class Drawer {
           () => this.#condition(paths[count] ?? this.pick([2, paths[0]])),
         ),
         ...where.slice(0, this.pick([0, 0, 1])),
+        ...this.some(0, this.pick([0, 1]), () => this.#alternatives(() => this.pick(paths))),
       ],
       order: [
         ...own.slice(0, this.pick([0, 1, 4, 4]))
@@ -146,19 +158,23 @@ export class Drawer {
 
   /** Returns the parameters of a query. Text has quotes where it needs them, and sometimes elsewhere. */
   parameters({ where, order, select, group }: Asked): string[][] {
-    const conditions = where.map(({ path, sign, operands }) => {
+    const textOf = ({ path, sign, operands, isFolded, anyOf }: Clause): string => {
+      if (anyOf) return `(${anyOf.map((all) => all.map(textOf).join(" and ")).join(" or ")})`;
       if (sign === "there" || sign === "absent") {
         return (sign === "there" ? "" : "!") + fieldOf(path);
       }
-      const isAlwaysText = sign === "^=" || typeof path === "number";
+      const isAlwaysText = sign === "^=" || sign === "*=" || typeof path === "number";
       const written = operands.map((one) => {
         const isBare = typeof one === "string" && (isAlwaysText || !/^(\d+|true)$/.test(one)) &&
           /^[\p{L}\p{N}\p{Emoji_Presentation}]+$/u.test(one) && one !== "null";
         return isBare && this.pick([true, false]) ? one : JSON.stringify(one);
       });
-      return fieldOf(path) + sign + written.join(",");
-    });
-    const orderText = order.map(({ path, isFalling }) => (isFalling ? "-" : "") + fieldOf(path));
+      return comparedOf(path, isFolded) + sign + written.join(",");
+    };
+    const conditions = where.map(textOf);
+    const orderText = order.map(({ path, isFalling, isFolded }) =>
+      (isFalling ? "-" : "") + comparedOf(path, isFolded)
+    );
     return [
       ...conditions.map((condition) => ["where", condition]),
       ...order.length > 0 ? [["order", orderText.join(",")]] : [],
@@ -167,12 +183,35 @@ export class Drawer {
     ];
   }
 
-  #condition(path: Path, among = signs): Asked["where"][number] {
+  #clause(pathOf: () => Path, depth = 0): Clause {
+    return depth < 2 && this.random.below(5) === 0
+      ? this.#alternatives(pathOf, depth)
+      : this.#condition(pathOf());
+  }
+
+  #alternatives(pathOf: () => Path, depth = 0): Clause {
+    const one = () =>
+      this.pick([true, false]) ? this.#condition(pathOf(), ["="]) : this.#clause(pathOf, depth + 1);
+    const anyOf = this.some(1, 3 - depth, () => this.some(1, this.pick([1, 1, 1, 2]), one));
+    return { path: [], sign: "or", operands: [], anyOf };
+  }
+
+  #isFolded(): boolean {
+    return this.random.below(5) === 0;
+  }
+
+  #condition(path: Path, among = signs): Clause {
     const sign = this.pick(among);
     const values = flatNames.includes(`${path}`) ? flatPlains : plains;
-    const pool = typeof path === "number" ? segments : sign === "^=" ? texts : values;
+    const pool = typeof path === "number"
+      ? segments
+      : sign === "^="
+      ? texts
+      : sign === "*="
+      ? texts.filter(({ length }) => length < 256)
+      : values;
     const operands = this.some(1, sign === ":" ? 4 : 1, () => this.pick<Plain>(pool));
-    return { path, sign, operands };
+    return { path, sign, operands, isFolded: this.#isFolded() };
   }
 
   #names(): string[] {
@@ -194,6 +233,11 @@ export class Drawer {
 export function fieldOf(path: Path): string {
   if (typeof path === "number") return `/${path}`;
   return path.map((name) => /[ .]/.test(name) ? `"${name}"` : name).join(".");
+}
+
+/** Returns the text of a field that may ignore case. */
+export function comparedOf(path: Path, isFolded = false): string {
+  return isFolded ? `nocase(${fieldOf(path)})` : fieldOf(path);
 }
 
 function isObject(item: unknown): item is Record<string, unknown> {
@@ -223,9 +267,16 @@ export function compare(left: Plain, right: Plain): number {
   return types.indexOf(typeof left) - types.indexOf(typeof right) || Number(left) - Number(right);
 }
 
-function holds(entry: Seen, { path, sign, operands }: Asked["where"][number]): boolean {
+/** For the texts that are drawn, this equals case folding. */
+function lowered(values: readonly Plain[], isFolded = false): Plain[] {
+  return values.map((value) => isFolded && typeof value === "string" ? value.toLowerCase() : value);
+}
+
+function holds(entry: Seen, { path, sign, isFolded, anyOf, ...clause }: Clause): boolean {
+  if (anyOf) return anyOf.some((all) => all.every((one) => holds(entry, one)));
+  const operands = lowered(clause.operands, isFolded);
   const [operand] = operands;
-  const values = plainsOf(entry, path);
+  const values = lowered(plainsOf(entry, path), isFolded);
   const signs = values.filter((value) => typeof value === typeof operand)
     .map((value) => compare(value, operand));
   const answers: Record<string, boolean> = {
@@ -238,6 +289,7 @@ function holds(entry: Seen, { path, sign, operands }: Asked["where"][number]): b
     ">": signs.some((sign) => sign > 0),
     ">=": signs.some((sign) => sign >= 0),
     "^=": values.some((value) => typeof value === "string" && value.startsWith(`${operand}`)),
+    "*=": values.some((value) => typeof value === "string" && value.includes(`${operand}`)),
     ":": values.some((value) => operands.includes(value)),
   };
   return answers[sign];
@@ -248,9 +300,12 @@ export function matchesOf<Entry extends Seen>(entries: readonly Entry[], asked: 
   const matches = entries.filter((entry) => asked.where.every((one) => holds(entry, one)))
     .sort((left, right) => compare(left.key, right.key));
   // The sort is stable: the last field goes first.
-  return asked.order.reduceRight((sorted, { path, isFalling }) => {
+  return asked.order.reduceRight((sorted, { path, isFalling, isFolded }) => {
     const way = (left: Plain, right: Plain) => (isFalling ? -1 : 1) * compare(left, right);
-    const firsts = sorted.map((entry) => ({ entry, first: plainsOf(entry, path).sort(way)[0] }));
+    const firsts = sorted.map((entry) => ({
+      entry,
+      first: lowered(plainsOf(entry, path), isFolded).sort(way)[0],
+    }));
     return [
       ...firsts.filter(({ first }) => first !== undefined).sort((a, b) => way(a.first, b.first)),
       ...firsts.filter(({ first }) => first === undefined),

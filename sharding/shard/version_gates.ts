@@ -1,0 +1,39 @@
+/**
+ * Refuses the queries and commands that a member of release 0.6.0 would misread, until the cluster has version 20.
+ *
+ * @module
+ */
+import type { Command } from "./commands/command.ts";
+import { hasNewForms } from "./commands/value_check.ts";
+import { needsProtocol20 } from "./documents/conditions.ts";
+import type { Query } from "./documents/language.ts";
+import { ShardError } from "./model/errors.ts";
+
+/** Absent in a database that serves no clients. */
+type Mark = { readonly version: number } | undefined;
+
+/** Returns the refusal of a query, if it has to wait for the upgrade. */
+export function queryGate({ where, order }: Query, mark: Mark): ShardError | undefined {
+  if (isOpen(mark)) return undefined;
+  const isNew = where.some(needsProtocol20) || order.some(({ isFolded }) => isFolded);
+  return isNew ? upgrading() : undefined;
+}
+
+/** As {@linkcode queryGate}, for a command. */
+export function commandGate(command: Command, mark: Mark): ShardError | undefined {
+  if (isOpen(mark)) return undefined;
+  const isNew = command.kind === "transaction" &&
+    command.checks.some((check) => "where" in check && hasNewForms(check.where));
+  return isNew ? upgrading() : undefined;
+}
+
+function isOpen(mark: Mark): boolean {
+  return mark === undefined || mark.version >= 20;
+}
+
+function upgrading(): ShardError {
+  return new ShardError(
+    "upgrading",
+    "Cannot use parentheses, *= or nocase() until the upgrade of the cluster is finalized",
+  );
+}

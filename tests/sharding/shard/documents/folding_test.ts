@@ -1,0 +1,22 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { caseFoldings } from "../../../../client/unicode/case_folding.ts";
+import { bytesOfText } from "../../../../sharding/shard/documents/fields.ts";
+import { folded } from "../../../../sharding/shard/documents/folding.ts";
+
+Deno.test("the folding table is that of Unicode 17.0.0, and never changes", () => {
+  const pairs = Array.from(caseFoldings(), (pair) => pair.map((one) => one.codePointAt(0)).join());
+  equal(
+    createHash("sha256").update(pairs.join(" ")).digest("hex"),
+    "fb8748698e80c3ac91c0693efd2a0780e423dafcc0436002da091a78f13f0f07",
+  );
+});
+
+Deno.test("folded() applies the whole table to UTF-8, and changes nothing else", () => {
+  for (const [from, to] of caseFoldings()) {
+    equal(folded(bytesOfText(`${from}-${to}`)), bytesOfText(`${to}-${to}`));
+  }
+  const kept = [bytesOfText("ßİı😀"), "\xc3", "\xff\x80\xe2\x84", 1, 2n, true, null];
+  deepEqual(kept.map(folded), kept);
+  equal(folded("\xc3A"), "\xc3a");
+});
