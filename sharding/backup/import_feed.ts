@@ -9,6 +9,7 @@
 import { type Clock, coverageMark, invariant, raceWindow } from "../../storage/env/mod.ts";
 import type { Catalog } from "../../storage/mod.ts";
 import { ShardError, type ShardErrorCode } from "../shard/model/errors.ts";
+import { ignoresCase } from "../../storage/mod.ts";
 import { type Command, encodeCommand, type ImportCommand } from "../shard/commands/command.ts";
 import type { ImportedWrite, ImportEnd } from "../shard/commands/import.ts";
 import { toShardError } from "../shard/model/failures.ts";
@@ -20,6 +21,8 @@ import { pause } from "../shard/model/pause.ts";
 export interface ImportFeedConfig {
   readonly leader: Pick<Leader, "runStep">;
   readonly clock: Clock;
+  /** The version of this cluster, which may be lower than that of the archived one. */
+  readonly mark: { readonly version: number };
   /** The size at which an import is sent. It must leave space in a log entry for one more write. */
   readonly importSizeBytes: number;
   /** A fencing token: the shard refuses imports with a lower one than it has seen. */
@@ -141,7 +144,10 @@ export class ImportFeed {
 
   /** Returns undefined on success, and the reason after a transient failure. */
   async #attempt(command: ImportCommand): Promise<string | undefined> {
-    const { leader, clock } = this.#config;
+    const { leader, clock, mark } = this.#config;
+    if (mark.version < 20 && command.catalog?.indexes.some(ignoresCase)) {
+      return "an index ignores case, which requires that the upgrade of this cluster is finalized";
+    }
     const offer = replayOffer(command);
     if (command.writes.length > 0) await raceWindow("standby import");
     try {

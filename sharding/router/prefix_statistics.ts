@@ -4,7 +4,7 @@
  * @module
  */
 import { type Clock, Slices } from "../../storage/env/mod.ts";
-import { fieldsOf } from "../shard/indexes/entries.ts";
+import { fieldsOf, foldsOf } from "../shard/indexes/entries.ts";
 import { treeKeyOf } from "../shard/model/key_codec.ts";
 import { fieldText } from "../shard/documents/language.ts";
 import { countDistinct, cutsOf, type Stretch, valuesIn } from "../shard/statistics/distinct.ts";
@@ -36,7 +36,7 @@ const countsKind: HolderKind<
       indexes: shard.replica.catalog.indexes
         .filter((index) =>
           index.prefix === treeKeyOf(prefix) && index.wholeVersion > 0 &&
-          index.legacyRules === undefined
+          index.legacyRules === undefined && !foldsOf(index)[0]
         )
         .map((index) => [fieldText(fieldsOf(index)[0]), index.version]),
     };

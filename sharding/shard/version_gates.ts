@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignoresCase } from "../../storage/mod.ts";
 import type { Command } from "./commands/command.ts";
 import { hasNewForms } from "./commands/value_check.ts";
 import { needsProtocol20 } from "./documents/conditions.ts";
@@ -22,8 +23,10 @@ export function queryGate({ where, order }: Query, mark: Mark): ShardError | und
 /** As {@linkcode queryGate}, for a command. */
 export function commandGate(command: Command, mark: Mark): ShardError | undefined {
   if (isOpen(mark)) return undefined;
-  const isNew = command.kind === "transaction" &&
-    command.checks.some((check) => "where" in check && hasNewForms(check.where));
+  const isNew = command.kind === "declare"
+    ? command.declaration.action === "create_index" && ignoresCase(command.declaration)
+    : command.kind === "transaction" &&
+      command.checks.some((check) => "where" in check && hasNewForms(check.where));
   return isNew ? upgrading() : undefined;
 }
 

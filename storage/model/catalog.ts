@@ -104,6 +104,7 @@ export const emptyCatalog: Catalog = { indexes: [], partitionings: [], drops: []
 
 // They split a text of fields, in which each name has one spelling.
 const pathPattern = /(?:"(?:[^"\\]|\\.)*"|[^",])+/gs;
+const foldedPattern = /^nocase\((.*)\)$/s;
 const namePattern = /"(?:[^"\\]|\\.)*"|[^".]+/gs;
 const positionPattern = /^(?:0|[1-9]\d{0,8})$/;
 
@@ -198,6 +199,11 @@ export function hasWholeValueIndexes(catalog: Partial<Catalog> | undefined): boo
     declarations.some(({ text }) => (text.charCodeAt(0) & wholeValueFlag) !== 0);
 }
 
+/** Returns whether a field of an index ignores case, which requires peer protocol 20. */
+export function ignoresCase({ fields }: Pick<DeclaredIndex, "fields">): boolean {
+  return fields.match(pathPattern)?.some((field) => foldedPattern.test(field)) === true;
+}
+
 /** Appends a catalog. */
 export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
   const { indexes, partitionings, drops, declarations = [] } = catalog;
@@ -286,7 +292,7 @@ function decodeIndex(reader: ByteReader): DeclaredIndex {
   );
 }
 
-/** Splits the fields of an index. */
+/** Returns the path of each field of an index. */
 function pathsIn(fields: string): string[] {
-  return fields.match(pathPattern) ?? [];
+  return (fields.match(pathPattern) ?? []).map((field) => field.replace(foldedPattern, "$1"));
 }

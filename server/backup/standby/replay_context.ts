@@ -14,7 +14,7 @@ import type { StandbyConfig, StandbyNode } from "./standby_node.ts";
 
 /** The dependencies of one attempt. */
 export interface ReplayContext
-  extends Pick<StandbyConfig, "map" | "data" | "oracle" | "importSizeBytes" | "clock"> {
+  extends Pick<StandbyConfig, "map" | "data" | "oracle" | "importSizeBytes" | "clock" | "mark"> {
   readonly node: StandbyNode;
   /** The stored state at the start of the attempt. Pauses, delays and promotions must be read from `node.replay`. */
   readonly source: Omit<StandbyState, "isPaused" | "delayMs" | "isEnding" | "promotion">;

@@ -47,6 +47,8 @@ export interface StandbyConfig extends ClusterNode {
   isRejoining(): boolean;
   /** The size at which a batch of writes is sent to a shard. */
   readonly importSizeBytes: number;
+  /** The version of the cluster. */
+  readonly mark: { readonly version: number };
 
   readonly open: OpenArchive | undefined;
   readonly follow: FollowedArchive | undefined;

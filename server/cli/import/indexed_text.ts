@@ -33,8 +33,8 @@ export async function indexedTextAmong(
   if (suspects.length === 0) return [];
   const { holdsTextObject, isWholeValue, parseIndexFields } = await import("../../node/mod.ts");
   const reading = indexes.filter(({ fields }) =>
-    parseIndexFields(bytesOfText(fields)).some((one) =>
-      typeof one !== "number" && !isWholeValue(one)
+    parseIndexFields(bytesOfText(fields)).some(({ field }) =>
+      typeof field !== "number" && !isWholeValue(field)
     )
   );
   const found = suspects.filter(({ id, operation: { contentType, valueBase64 } }) =>

@@ -186,6 +186,7 @@ function buildStandby(
     succession,
     onFatal,
     directory: `${dataDirectory}/standby`,
+    mark: member.mark,
     importSizeBytes: copyChunkBytes(options, member.stores),
     open: config.openArchive,
     follow: config.follow,

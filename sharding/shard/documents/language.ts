@@ -224,7 +224,9 @@ export function parseSelection(text: string): ValuePath[] {
 
 /** Reads the fields of a grouping, such as `country,/2`. @throws {QuerySyntaxError} */
 export function parseGroupFields(text: string): FieldPath[] {
-  return distinctFields(text, { countMax: groupFieldCountMax, subject: "it takes" });
+  const listed = fieldsIn(text);
+  checkDistinct(listed, { countMax: groupFieldCountMax, subject: "it takes" });
+  return listed.map(({ field }) => field);
 }
 
 /** Reads the fields of an aggregate function. A repeated field counts once. @throws {QuerySyntaxError} */
@@ -241,17 +243,19 @@ export function parseField(text: string): FieldPath {
 }
 
 /** Reads the fields of an index. @param bytes UTF-8, one character a byte. @throws {QuerySyntaxError} */
-export function parseIndexFields(bytes: string): FieldPath[] {
+export function parseIndexFields(bytes: string): ComparedField[] {
   const text = utf8Text(latin1Bytes(bytes));
   if (text === undefined || bytes.length > indexFieldsSizeBytesMax) {
     throw new QuerySyntaxError(`fields are up to ${indexFieldsSizeBytesMax} bytes of UTF-8`);
   }
-  return distinctFields(text, { countMax: indexFieldCountMax, subject: "an index has" });
+  const listed = comparedFieldsIn(text);
+  checkDistinct(listed, { countMax: indexFieldCountMax, subject: "an index has" });
+  return listed.map(({ isFalling: _, ...compared }) => compared);
 }
 
 /** Returns the one spelling by which an index names its fields: UTF-8, one character a byte. */
-export function indexFieldsText(fields: readonly FieldPath[]): string {
-  return bytesOfText(fields.map(fieldText).join(","));
+export function indexFieldsText(fields: readonly ComparedField[]): string {
+  return bytesOfText(fields.map(comparedText).join(","));
 }
 
 /** Returns the shortest text of a field. */
@@ -348,13 +352,11 @@ function shown(text: string): string {
   return `'${text.slice(0, 100).toWellFormed()}'`;
 }
 
-function distinctFields(text: string, rule: { countMax: number; subject: string }): FieldPath[] {
-  const { countMax, subject } = rule;
-  const listed = fieldsIn(text);
-  const fields = listed.map(({ field }) => field);
-  const isEachOnce = new Set(fields.map(fieldText)).size === fields.length;
-  if (fields.length <= countMax && isEachOnce && !listed.some((one) => one.isFalling)) {
-    return fields;
-  }
+function checkDistinct(
+  listed: readonly OrderField[],
+  { countMax, subject }: { readonly countMax: number; readonly subject: string },
+): void {
+  const isEachOnce = new Set(listed.map(comparedText)).size === listed.length;
+  if (listed.length <= countMax && isEachOnce && !listed.some((one) => one.isFalling)) return;
   throw new QuerySyntaxError(`${subject} 1 to ${countMax} different fields, without a sign`);
 }

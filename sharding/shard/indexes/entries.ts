@@ -10,6 +10,8 @@
  *           a large integer: the nearest number | "6" | 128 + length | offset, in decimal digits
  * ```
  *
+ * A field `nocase(…)` has its text after case folding (`documents/folding.ts`).
+ *
  * Values have no zero byte, and their bytes are in the order of `compareValues`. So entries are in the order of their
  * values, then of their keys.
  *
@@ -36,7 +38,8 @@ import {
   rootOf,
   valuesOf,
 } from "../documents/fields.ts";
-import { fieldIdentity, parseIndexFields } from "../documents/language.ts";
+import { comparedValues } from "../documents/folding.ts";
+import { comparedIdentity, parseIndexFields } from "../documents/language.ts";
 import { documentFor, fieldsFor } from "../legacy/index_rules.ts";
 import { expiryFlag, valueBodyStart, valueContentType } from "../model/value.ts";
 import { queriedValueOf } from "../documents/whole_value.ts";
@@ -73,6 +76,8 @@ interface Layout {
   readonly isPaired: boolean;
   readonly start: string;
   readonly fields: readonly FieldPath[];
+  /** For each field, whether it ignores case. */
+  readonly folds: readonly boolean[];
   readonly names: readonly string[];
 }
 
@@ -88,12 +93,17 @@ export function fieldsOf(index: DeclaredIndex): readonly FieldPath[] {
   return layoutOf(index).fields;
 }
 
+/** Returns for each field of an index whether it ignores case. */
+export function foldsOf(index: DeclaredIndex): readonly boolean[] {
+  return layoutOf(index).folds;
+}
+
 /** Returns whether a unique index combines the fields of one array only within each element. */
 export function isPaired(index: DeclaredIndex): boolean {
   return layoutOf(index).isPaired;
 }
 
-/** Returns the `fieldIdentity` of each field of an index. */
+/** Returns the `comparedIdentity` of each field of an index. */
 export function fieldNamesOf(index: DeclaredIndex): readonly string[] {
   return layoutOf(index).names;
 }
@@ -111,10 +121,13 @@ function layoutOf(index: DeclaredIndex): Layout {
     return layout;
   }
   if (layouts.size >= layoutCountMax) layouts.clear();
-  const fields = fieldsFor(index, parseIndexFields(text));
-  const names = fields.map(fieldIdentity);
+  const parsed = parseIndexFields(text);
+  const fields = fieldsFor(index, parsed.map(({ field }) => field));
+  const folds = parsed.map(({ isFolded }) => isFolded === true);
+  const names = fields.map((field, place) => comparedIdentity({ ...parsed[place], field }));
+  const start = indexPrefix(version);
   const isPaired = indexFlagsOf(index).hasArrayPaths && fields.length > 1;
-  layout = { text, isUnique, legacyRules, isPaired, start: indexPrefix(version), fields, names };
+  layout = { text, isUnique, legacyRules, isPaired, start, fields, folds, names };
   layouts.set(version, layout);
   return layout;
 }
@@ -136,12 +149,12 @@ export function entriesOf(
   parsed: Document | undefined,
 ): KeyEntries {
   const document = documentFor(index, parsed);
-  const { start, fields } = layoutOf(index);
+  const { start, fields, folds } = layoutOf(index);
   let heads = [start];
   let arrayFields = 0;
   for (let place = 0; place < fields.length; place++) {
     if (isLarge(fields[place], document)) return oddEntries(start, key);
-    const values = distinct(valuesOf(fields[place], key, document));
+    const values = distinct(comparedValues(valuesOf(fields[place], key, document), folds[place]));
     if (heads.length * values.length > entryCountMax || values.some(isLong)) {
       return oddEntries(start, key);
     }

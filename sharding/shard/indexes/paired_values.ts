@@ -10,6 +10,7 @@
  */
 import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
 import { type Document, type FieldPath, type Scalar, scalarOf } from "../documents/fields.ts";
+import { folded } from "../documents/folding.ts";
 import { hasMember, selectedIndex, type ValuePath } from "../documents/positions.ts";
 import { jsonDepthMax } from "../documents/v8_values.ts";
 
@@ -40,13 +41,15 @@ type Found = readonly Combination[] | undefined;
  * Returns the distinct combinations of a document; undefined if there are more than `countMax`.
  *
  * @param options.keyValues The value of each field that is a key segment, by its place.
+ * @param options.folds For each field, whether it ignores case.
  * @param options.spelled The result of `spelledObjectOf`, if a field has a large integer.
  */
 export function* pairedCombinations(
   fields: readonly FieldPath[],
   document: Document | undefined,
-  { keyValues, spelled, countMax }: {
+  { keyValues, folds, spelled, countMax }: {
     readonly keyValues: Combination;
+    readonly folds: readonly boolean[];
     readonly spelled: object | undefined;
     readonly countMax: number;
   },
@@ -54,7 +57,7 @@ export function* pairedCombinations(
   const cursors = fields.flatMap((path, place) =>
     typeof path === "number" ? [] : [{ place, path, at: 0, isNameOnly: false }]
   );
-  const pairing = new Pairing(countMax);
+  const pairing = new Pairing(countMax, folds);
   const found = yield* pairing.visit({ item: document?.object, spelled, depth: 0 }, cursors);
   return yield* pairing.product([[keyValues], found]);
 }
@@ -63,9 +66,11 @@ class Pairing {
   readonly #meter = new StepMeter();
   readonly #numbers = new Map<Scalar, number>();
   readonly #countMax: number;
+  readonly #folds: readonly boolean[];
 
-  constructor(countMax: number) {
+  constructor(countMax: number, folds: readonly boolean[]) {
     this.#countMax = countMax;
+    this.#folds = folds;
   }
 
   /** Returns the combinations of some fields within one item. */
@@ -77,7 +82,10 @@ class Pairing {
     if (typeof item !== "object") {
       if (!cursors.every(isEnded)) return [];
       const combination: Scalar[] = [];
-      for (const { place } of cursors) combination[place] = scalarOf(item, node.spelled);
+      const value = scalarOf(item, node.spelled);
+      for (const { place } of cursors) {
+        combination[place] = this.#folds[place] ? folded(value) : value;
+      }
       return [combination];
     }
     const factors: Found[] = [];

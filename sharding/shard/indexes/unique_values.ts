@@ -20,9 +20,10 @@ import {
   spelledObjectOf,
   valuesInSteps,
 } from "../documents/fields.ts";
+import { folded } from "../documents/folding.ts";
 import { documentFor } from "../legacy/index_rules.ts";
 import { withoutStamp } from "../model/key_codec.ts";
-import { fieldsOf, isPaired } from "./entries.ts";
+import { fieldsOf, foldsOf, isPaired } from "./entries.ts";
 import { type Combination, pairedCombinations } from "./paired_values.ts";
 
 /** Most combinations of one key, if more than one of the fields has several values. */
@@ -120,19 +121,23 @@ function* combinationsOf(
   document: Document | undefined,
 ): Steps<readonly Combination[] | undefined> {
   const fields = fieldsOf(index);
+  const folds = foldsOf(index);
   const keyValues: Scalar[] = [];
   let countMax = combinationCountMax;
   let hasLargeInteger = false;
   for (const [place, field] of fields.entries()) {
     const values = yield* valuesInSteps(field, withoutStamp(key), document);
     if (values.length === 0) return [];
-    if (typeof field === "number") keyValues[place] = values[0] as string;
+    if (typeof field === "number") {
+      const segment = values[0] as string;
+      keyValues[place] = folds[place] ? folded(segment) : segment;
+    }
     // One combination for each element is always allowed.
     countMax = Math.max(countMax, values.length);
     hasLargeInteger ||= values.some((value) => typeof value === "bigint" || mayBeRounded(value));
   }
   const spelled = hasLargeInteger && document ? spelledObjectOf(document) : undefined;
-  return yield* pairedCombinations(fields, document, { keyValues, spelled, countMax });
+  return yield* pairedCombinations(fields, document, { keyValues, folds, spelled, countMax });
 }
 
 function shownValue(value: Scalar): string {
@@ -148,11 +153,12 @@ function* valuesByField(
   const meter = new StepMeter();
   const seen = documentFor(index, document);
   const lists: Scalar[][] = [];
-  for (const field of fieldsOf(index)) {
+  for (const [place, field] of fieldsOf(index).entries()) {
+    const isFolded = foldsOf(index)[place];
     const values = new Set<Scalar>();
     // The name of a claim must be known before the version of the commit.
     for (const value of yield* valuesInSteps(field, withoutStamp(key), seen)) {
-      if (value !== null) values.add(value);
+      if (value !== null) values.add(isFolded ? folded(value) : value);
       if (meter.isDue()) yield;
     }
     lists.push([...values]);

@@ -9,6 +9,7 @@ import { rulePrefixSizeBytesMax } from "../model/retention_rules.ts";
 import { keySpansOf } from "./key_spans.ts";
 import { branchesOf, requiredTests } from "../documents/conditions.ts";
 import {
+  comparedText,
   type FieldCondition,
   fieldText,
   indexFieldCountMax,
@@ -56,8 +57,8 @@ function indexFor(
       ...narrowing.filter(isEqual),
       ...narrowing.filter((one) => !isEqual(one)).slice(0, 1),
     ],
-  ].filter(({ isFolded }) => !isFolded);
-  const each = [...new Map(listed.map(({ field }) => [fieldText(field), field])).values()];
+  ];
+  const each = [...new Map(listed.map((one) => [comparedText(one), one])).values()];
   const fields = indexFieldsText(each.slice(0, indexFieldCountMax));
   if (fields === "" || fields.length > indexFieldsSizeBytesMax) return undefined;
   const wanted = {

@@ -121,7 +121,10 @@ export const vocabulary: Readonly<Record<string, Draw>> = {
   "select": field,
   "group": field,
   "field": oneOf(["n", "at.x"], ["city", "tags.0"]),
-  "fields": oneOf(["n", "city", "city,n", "tags"], [".", "at.x", "a,b,c,d", "a,b,c,d,e"]),
+  "fields": oneOf(
+    ["n", "city", "city,n", "tags", "nocase(city)"],
+    [".", "at.x", "a,b,c,d", "a,b,c,d,e"],
+  ),
   "index": ({ dice, results }) => dice.recent(results.rules)?.query.fields ?? "none",
   "sum": total,
   "avg": total,

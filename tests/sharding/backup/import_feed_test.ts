@@ -13,6 +13,7 @@ function feedTo(...answers: (AppliedResult | ShardError)[]) {
   const failures: (string | undefined)[] = [];
   const aborter = new AbortController();
   const feed = new ImportFeed({
+    mark: { version: 20 },
     importSizeBytes: 524_288,
     onAttempt: (failure) => failures.push(failure),
     clock: new SystemClock(),

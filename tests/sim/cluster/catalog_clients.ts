@@ -62,7 +62,7 @@ const userPrefix = "user/";
 const memberPrefix = "member/";
 const memberCount = 24;
 const partitions = ["row/0/", "row/1/", "row/2/"];
-const indexFields = ["a", "tags", "tags,a", "id", "tags.0", "tags.1,a"];
+const indexFields = ["a", "tags", "tags,a", "id", "tags.0", "tags.1,a", "nocase(tags),a"];
 const pairedFields = "logins.site,logins.name";
 const stockKey = "stock/shirt";
 const firstId = 2n ** 63n;
@@ -85,6 +85,7 @@ const questions: readonly Question[] = [
   { where: ["tags.0=x"], takes: ({ tags }) => tags[0] === "x" },
   { where: ["tags.1>=x"], order: "a", takes: ({ tags }) => tags.length > 1 },
   { where: ["!tags.1", "a>0"], takes: ({ a, tags }) => a > 0 && tags.length < 2 },
+  { where: ["nocase(tags)=X"], order: "a", takes: ({ tags }) => tags.includes("x") },
   { where: ["(a=1 or tags=z)"], takes: ({ a, tags }) => a === 1 || tags.includes("z") },
   {
     where: ["(tags*=tt or a=0 and nocase(tags)=Y)"],

@@ -103,7 +103,7 @@ async function isUnknown(
   }
   if (found.examinedCount === 0) return false;
   // The range is too large to scan, so only the part of the index that the query has read is searched.
-  const indexed = parseIndexFields(index).map(fieldText);
+  const indexed = parseIndexFields(index).map(({ field }) => fieldText(field));
   const ofIndex = requiredTests(query.where).filter(({ field, isNegated }) =>
     typeof field === "number" || (!isNegated && indexed.includes(fieldText(field)))
   );

@@ -6,8 +6,8 @@
 import {
   type Catalog,
   commonSpans,
+  comparedText,
   type Estimate,
-  fieldText,
   helpfulIndex,
   isUnder,
   type KeyRange,
@@ -188,7 +188,7 @@ export function indexAdvice(
   const prefix = index && keyText(userKeyOf(index.prefix));
   if (index === undefined || prefix === undefined) return undefined;
   if (index.version === 0) {
-    const words = [prefix, ...parseIndexFields(index.fields).map(fieldText)].map(shellWord);
+    const words = [prefix, ...parseIndexFields(index.fields).map(comparedText)].map(shellWord);
     if (words.some((word) => /^'?-/.test(word))) words.unshift("--");
     return `An index would help: ankylo index create ${words.join(" ")}`;
   }

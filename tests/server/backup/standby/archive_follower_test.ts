@@ -293,6 +293,7 @@ function bareContext(
     commit: (command: MetaCommand) => Promise.resolve(void committed.push(command)),
   };
   return {
+    mark: { version: 20 },
     node: node as unknown as ReplayContext["node"],
     source: bareState,
     archive: given.store,
@@ -582,6 +583,23 @@ Deno.test("A promoted standby keeps the array paths of its indexes", async () =>
   equal(await put({ tags: ["x"] }), "u/a");
   equal(await put({ sizes: [{ name: "M", code: 2 }] }), "u/a");
   equal(await put({ tags: ["y", "x"], sizes: [{ name: "S", code: 2 }] }), "committed");
+  deepEqual((await scheduler.until(node.checkIndexes())).faults, []);
+  member.kill();
+});
+
+Deno.test("A promoted standby keeps an index that ignores case", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  const [member] = await openBeside(cluster, { shardCount: 2 });
+  const { node, scheduler } = member;
+  await commit(cluster, putJson("u/a", { mail: "Åda" }));
+  await commit(cluster, createIndex("u/", "nocase(mail)", true));
+  await cluster.run(3_000);
+  done(await scheduler.until(standbyOf(member).promote({ ...member.soon, force: true })));
+  await ended(member);
+  const result = await scheduler.until(
+    node.database.run(putJson("u/b", { mail: "åDA" }), member.soon),
+  );
+  equal(told(result), "u/a");
   deepEqual((await scheduler.until(node.checkIndexes())).faults, []);
   member.kill();
 });

@@ -83,16 +83,17 @@ for (const [name, { commands, linkings }] of Object.entries(scenarios)) {
 
 Deno.test("dependsOnArrayPaths() agrees with the parser of fields", () => {
   const paths = String.raw`a a.0 a."1" a.01 a.1234567890 a.b 0 0.a ä.2 /1 /2 .
-    "a.0" "a.0".b "a,b" "a,b".3 "a\".0" "a\\".0 "" "".a "/1" "/1".a`.split(/\s+/);
+    "a.0" "a.0".b "a,b" "a,b".3 "a\".0" "a\\".0 "" "".a "/1" "/1".a
+    nocase(a) nocase(a.0) nocase(/1) nocase(.) "nocase(a)"`.split(/\s+/);
   const pairs = paths.flatMap((one, at) => paths.slice(0, at).map((other) => `${one},${other}`));
   for (const text of [...paths, ...pairs]) {
     const parsed = parseIndexFields(bytesOfText(text));
-    const firstNames = parsed.flatMap((field) => typeof field === "number" ? [] : [field[0]]);
+    const firstNames = parsed.flatMap(({ field }) => typeof field === "number" ? [] : [field[0]]);
     const sharesName = new Set(firstNames).size < firstNames.length;
     for (const isUnique of [false, true]) {
       equal(
         dependsOnArrayPaths({ fields: indexFieldsText(parsed), isUnique }),
-        parsed.some(hasPosition) || (isUnique && sharesName),
+        parsed.some(({ field }) => hasPosition(field)) || (isUnique && sharesName),
         text,
       );
     }

@@ -127,8 +127,12 @@ export class Drawer {
     ];
   }
 
-  /** Returns a query that an index over some fields can serve, more or less. */
-  askedOf(paths: readonly Path[]): Asked {
+  /** Returns a query that an index over some fields can serve, more or less. @param folded Those that ignore case. */
+  askedOf(paths: readonly Path[], folded: readonly Path[]): Asked {
+    const fitted = <Part extends { readonly path: Path }>(part: Part): Part =>
+      paths.includes(part.path) && this.random.below(8) > 0
+        ? { ...part, isFolded: folded.includes(part.path) }
+        : part;
     const count = this.random.below(paths.length + 1);
     const { where, order, select } = this.asked();
     const own = paths.slice(count - this.pick([0, 0, Math.min(1, count)]));
@@ -142,12 +146,12 @@ export class Drawer {
         ),
         ...where.slice(0, this.pick([0, 0, 1])),
         ...this.some(0, this.pick([0, 1]), () => this.#alternatives(() => this.pick(paths))),
-      ],
+      ].map(fitted),
       order: [
         ...own.slice(0, this.pick([0, 1, 4, 4]))
           .map((path) => ({ path, isFalling: this.pick([true, false]) })),
         ...order.slice(0, this.pick([0, 0, 1])),
-      ].slice(0, 4),
+      ].slice(0, 4).map(fitted),
       select,
     };
   }

@@ -15,7 +15,7 @@ import { isSweep } from "../../../../support/share.ts";
 import { type Asked, type Clause, Drawer } from "./naive_query.ts";
 
 const queryCount = isSweep ? 1_000 : 40;
-const indexes = ["name", "city,n", "tags", "n"];
+const indexes = ["name", "city,n", "tags", "n", "nocase(name)", "nocase(city),n", "nocase(tags)"];
 /** PostgreSQL 15 cannot fold case. For these letters, its simple upper case and then lower case give the same. */
 const letters = [..."aAbBkK\u212asSſßẞσςΣéÉжЖȺⱥ𐐀𐐨%_ ('"];
 const textFields = ["name", "city", "tags"];

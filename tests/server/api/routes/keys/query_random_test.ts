@@ -17,8 +17,8 @@ import { isLongRun, numbersTo, withShare } from "../../../../support/share.ts";
 import { fetchOf } from "../../../../support/server/cluster_client.ts";
 import {
   type Asked,
+  comparedOf,
   Drawer,
-  fieldOf,
   groupsOf,
   inexactFields,
   matchesOf,
@@ -74,7 +74,12 @@ class Run {
   readonly #draw: Drawer;
   readonly #fetch: typeof fetch;
   readonly #writes: Write[] = [];
-  readonly #indexes: { readonly prefix: string; readonly paths: readonly Path[] }[] = [];
+  readonly #indexes: {
+    readonly prefix: string;
+    readonly paths: readonly Path[];
+    readonly fields: string;
+    readonly folded: readonly Path[];
+  }[] = [];
   /** If set, steps and pages end after so many bytes. */
   #sizeBytesMax: number | undefined;
 
@@ -95,11 +100,17 @@ class Run {
     const draw = this.#draw;
     const prefix = draw.pick(["", "", "k/"]);
     const paths = draw.indexPaths();
-    const fields = bytesOfText(paths.map(fieldOf).join(","));
-    const declaration = { action: "create_index", prefix, fields, isUnique: false } as const;
+    const folded = paths.filter(() => draw.random.below(3) === 0);
+    const fields = paths.map((path) => comparedOf(path, folded.includes(path))).join(",");
+    const declaration = {
+      action: "create_index",
+      prefix,
+      fields: bytesOfText(fields),
+      isUnique: false,
+    } as const;
     await commitVerbatim(this.#cluster, { kind: "declare", declaration });
     await built(this.#cluster);
-    this.#indexes.push({ prefix, paths });
+    this.#indexes.push({ prefix, paths, folded, fields });
   }
 
   async write(count: number): Promise<void> {
@@ -126,8 +137,8 @@ class Run {
     const draw = this.#draw;
     const way = draw.pick(["pages", "pages", "pages", "stream", "count", "groups"]);
     const isFitted = draw.pick([true, true, false]);
-    const { paths } = draw.pick(this.#indexes);
-    const { where, ...shape } = isFitted ? draw.askedOf(paths) : draw.asked();
+    const { paths, folded } = draw.pick(this.#indexes);
+    const { where, ...shape } = isFitted ? draw.askedOf(paths, folded) : draw.asked();
     const asked: Asked = way === "groups"
       ? { where, order: [], group: draw.pick([draw.path(), ...paths]) }
       : { where, ...shape };
@@ -149,7 +160,7 @@ class Run {
       }).filter(([, value]) => value !== undefined),
     ].map(([name, value]) => `${name}=${encodeURIComponent(`${value}`)}`).join("&");
     const names = this.#indexes.filter((index) => prefix.startsWith(index.prefix))
-      .map(({ paths }) => encodeURIComponent(paths.map(fieldOf).join(",")));
+      .map(({ fields }) => encodeURIComponent(fields));
     for (const plan of ["", ...["none", ...names].map((name) => `&index=${name}`)]) {
       await this.#check(query + plan, { asked, way, prefix, at, isReverse, isKeysOnly, limit });
     }
