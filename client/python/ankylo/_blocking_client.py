@@ -206,7 +206,9 @@ class Client(BaseClient["httpx.BaseTransport"], BlockingContext):
         after: Position | None = None,
     ) -> Iterator[Entry]:
         """Iterate over one snapshot of a range, which includes `start` and excludes `end`."""
-        query = self._core.list(prefix, start, end, where, order, reverse, limit, at=at, after=after)
+        query = self._core.list(
+            prefix, start, end, where, order, reverse, limit, at=at, after=after
+        )
         return BlockingIterator(aiter(query))
 
     def page(

@@ -72,7 +72,9 @@ class Documents(NodeTest):
             self.db.set(self.prefix + name[0], {"name": name})
         both = {"and": [("name", "*=", " or "), ("age", "is", None)]}
         where = [{"or": [("nocase(name)", "==", "ADA"), both]}]
-        self.assertEqual([one.key[-1] for one in self.db.list(self.prefix, where=where)], ["A", "C"])
+        self.assertEqual(
+            [one.key[-1] for one in self.db.list(self.prefix, where=where)], ["A", "C"]
+        )
         for wrong in ({"or": []}, {"not": [both]}, {"or": "name"}):
             self.assertRaises(InvalidError, self.db.count, self.prefix, where=[wrong])
 
