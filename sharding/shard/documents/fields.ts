@@ -9,6 +9,7 @@
  *
  * @module
  */
+import { caseFoldings } from "../../../client/unicode/case_folding.ts";
 import {
   latin1Decode,
   mapInSteps,
@@ -52,6 +53,8 @@ const jsonSuffix = /^[^;]*\+json\s*(?:;|$)/i;
 /** The result of `parseWithIntegerTexts` for each parsed object that has needed it. */
 const integerTexts = new WeakMap<object, object>();
 const ascii = /^[^\u0080-\uffff]*$/;
+const foldablePattern =
+  /[A-Z]|[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|\xf0[\x80-\xbf]{3}/g;
 const objectStart = /^\s*\{/;
 const encoder = new TextEncoder();
 /** Room for the UTF-8 of a short text: to make an array takes far longer than to fill it. */
@@ -82,6 +85,7 @@ export function bytesOfText(text: string): string {
 /** A queue appends this parameter to the type of a job's payload. */
 const queuedV8Type = `${contentTypeV8};ankylo-job=`;
 
+let foldingsByBytes: ReadonlyMap<string, string> | undefined;
 let formTypeKept = "";
 let formKept: ValueForm = "bytes";
 
@@ -297,4 +301,26 @@ export function compareValues(left: FieldValue, right: FieldValue): number {
   const rightType = typeOfValue(right);
   if (leftType !== rightType) return leftType < rightType ? -1 : 1;
   return left < right ? -1 : 1;
+}
+
+/** Returns a value as `nocase(…)` compares it. Only the characters of valid UTF-8 in strings change. */
+export function folded<Value extends FieldValue>(value: Value): Value {
+  return typeof value === "string"
+    ? value.replace(foldablePattern, foldedCharacter) as Value
+    : value;
+}
+
+/** Returns the values of a field as a condition, an order or an index compares them. */
+export function comparedValues<Value extends FieldValue>(
+  values: readonly Value[],
+  isFolded: boolean | undefined,
+): readonly Value[] {
+  return isFolded ? values.map(folded) : values;
+}
+
+function foldedCharacter(bytes: string): string {
+  foldingsByBytes ??= new Map(
+    Array.from(caseFoldings(), ([from, to]) => [bytesOfText(from), bytesOfText(to)]),
+  );
+  return foldingsByBytes.get(bytes) ?? bytes;
 }

@@ -17,13 +17,13 @@ import {
   type FieldPath,
   type FieldValue,
   finite,
+  folded,
   mayBeRounded,
   typeOfValue,
   valuesInSteps,
   valuesOf,
 } from "./fields.ts";
 import { type Condition, type FieldCondition, isOfField, isOfKey } from "./conditions.ts";
-import { folded } from "./folding.ts";
 
 type Test = (value: FieldValue) => boolean;
 

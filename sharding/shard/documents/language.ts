@@ -22,12 +22,11 @@ import {
   type FieldPath,
   type FieldValue,
   finite,
+  folded,
   type Scalar,
   utf8Text,
 } from "./fields.ts";
-import { splitAlternatives } from "./alternatives.ts";
 import { allTests, type ComparedField, type Condition, type FieldCondition } from "./conditions.ts";
-import { folded } from "./folding.ts";
 import { isLargeInteger, largeIntegerOf } from "./large_integers.ts";
 import { hasPosition, type ValuePath, withPositions } from "./positions.ts";
 
@@ -103,6 +102,7 @@ const namePattern = new RegExp(name, "g");
 const conditionPattern = new RegExp(`^(!?)(${comparedField})(?:([!<>^*]=|[=<>:])(.*))?$`, "s");
 const listedFieldPattern = new RegExp(`(-?)(${comparedField})(?:,(?!$)|$)`, "gy");
 const listedValuePattern = new RegExp(`(${quoted}|[^,]*),`, "gy");
+const tokenPattern = /"(?:[^"\\]|\\.)*"|["()]| (?:and|or) /gis;
 const numberPattern = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 
 type QuotingRule = readonly [pattern: RegExp, reason: string];
@@ -174,6 +174,25 @@ function conditionOf(text: string, checksQuoting: boolean, depth = 0): Condition
     all.map((one) => conditionOf(one, checksQuoting, depth + 1))
   );
   return { anyOf, isNegated: false };
+}
+
+/** Returns the texts of the conditions of each alternative; undefined if a quote or a parenthesis has no partner. */
+function splitAlternatives(text: string): string[][] | undefined {
+  if (!text.endsWith(")")) return undefined;
+  const inner = text.slice(1, -1);
+  const alternatives: string[][] = [[]];
+  let start = 0;
+  let depth = 0;
+  for (const { 0: token, index } of inner.matchAll(tokenPattern)) {
+    if (token === "(") depth++;
+    else if (token === '"' || (token === ")" && --depth < 0)) return undefined;
+    if (token[0] !== " " || depth > 0) continue;
+    alternatives[alternatives.length - 1].push(inner.slice(start, index).trim());
+    if (token.length === " or ".length) alternatives.push([]);
+    start = index + token.length;
+  }
+  alternatives[alternatives.length - 1].push(inner.slice(start).trim());
+  return depth === 0 ? alternatives : undefined;
 }
 
 function testOf(text: string, checksQuoting: boolean): FieldCondition {

@@ -10,7 +10,7 @@
  *           a large integer: the nearest number | "6" | 128 + length | offset, in decimal digits
  * ```
  *
- * A field `nocase(…)` has its text after case folding (`documents/folding.ts`).
+ * A field `nocase(…)` has its text after case folding (`documents/fields.ts`).
  *
  * Values have no zero byte, and their bytes are in the order of `compareValues`. So entries are in the order of their
  * values, then of their keys.
@@ -32,13 +32,13 @@ import {
   keySizeBytesMax,
 } from "../../../storage/mod.ts";
 import {
+  comparedValues,
   type Document,
   type FieldPath,
   type FieldValue,
   rootOf,
   valuesOf,
 } from "../documents/fields.ts";
-import { comparedValues } from "../documents/folding.ts";
 import { comparedIdentity, parseIndexFields } from "../documents/language.ts";
 import { documentFor, fieldsFor } from "../legacy/index_rules.ts";
 import { expiryFlag, valueBodyStart, valueContentType } from "../model/value.ts";

@@ -9,8 +9,13 @@
  * @module
  */
 import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
-import { type Document, type FieldPath, type Scalar, scalarOf } from "../documents/fields.ts";
-import { folded } from "../documents/folding.ts";
+import {
+  type Document,
+  type FieldPath,
+  folded,
+  type Scalar,
+  scalarOf,
+} from "../documents/fields.ts";
 import { hasMember, selectedIndex, type ValuePath } from "../documents/positions.ts";
 import { jsonDepthMax } from "../documents/v8_values.ts";
 

@@ -15,12 +15,12 @@ import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
 import type { DeclaredIndex } from "../../../storage/mod.ts";
 import {
   type Document,
+  folded,
   mayBeRounded,
   type Scalar,
   spelledObjectOf,
   valuesInSteps,
 } from "../documents/fields.ts";
-import { folded } from "../documents/folding.ts";
 import { documentFor } from "../legacy/index_rules.ts";
 import { withoutStamp } from "../model/key_codec.ts";
 import { fieldsOf, foldsOf, isPaired } from "./entries.ts";

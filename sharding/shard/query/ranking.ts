@@ -6,13 +6,13 @@
 import { type Steps } from "../../../storage/env/mod.ts";
 import type { StoredValue } from "../model/value.ts";
 import {
+  comparedValues,
   compareValues,
   type Document,
   type FieldValue,
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
-import { comparedValues } from "../documents/folding.ts";
 import type { OrderField, Rank } from "../documents/language.ts";
 
 export type { Rank };

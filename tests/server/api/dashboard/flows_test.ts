@@ -90,7 +90,7 @@ async function query({ page, east }: Visit): Promise<void> {
   await click(page, "Run query");
   await sees(page, "[role=alert]", "where");
   await page.getByLabel("Conditions").fill(
-    'city = New York+\n\n(age >= 18 or nocase(city) *= "x or y = z")',
+    'city = New York+\n\nage>=18\n(age >= 18 or nocase(city) *= "x or y = z")',
   );
   await page.getByLabel("Select fields").fill("id, city");
   await click(page, "Run query");

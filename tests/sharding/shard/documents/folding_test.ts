@@ -1,8 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { caseFoldings } from "../../../../client/unicode/case_folding.ts";
-import { bytesOfText } from "../../../../sharding/shard/documents/fields.ts";
-import { folded } from "../../../../sharding/shard/documents/folding.ts";
+import { bytesOfText, folded } from "../../../../sharding/shard/documents/fields.ts";
 
 Deno.test("the folding table is that of Unicode 17.0.0, and never changes", () => {
   const pairs = Array.from(caseFoldings(), (pair) => pair.map((one) => one.codePointAt(0)).join());
