@@ -12,7 +12,7 @@ import { withoutPositions, withPositions } from "../documents/positions.ts";
 import { ShardError } from "../model/errors.ts";
 import { receivedIndex, sentIndex } from "../model/sent_indexes.ts";
 import { mapQueryFields, queryHasPositions, queryHasWholeValue } from "./query_fields.ts";
-import { isAfterBeforeRange, type QueryStep, type StepResult } from "./step_messages.ts";
+import type { QueryStep, StepResult } from "./step_messages.ts";
 
 /** A step on the wire. */
 export interface SentStep extends QueryStep {
@@ -81,8 +81,6 @@ function sentStep(step: QueryStep): SentStep {
   return {
     ...withCourseIndex(step, sentIndex),
     query: { ...query, rules: "exact" },
-    // Release 0.6.0 would begin a tie scan at that key.
-    ...isAfterBeforeRange(step) && { tieScan: undefined },
     ...query.totals && { refusesUnpaired: true },
     ...hasPositions && { hasPositions },
   };

@@ -78,8 +78,3 @@ export interface StepResult {
   /** Values that a validation has rejected. */
   readonly invalidCount: number;
 }
-
-/** Returns whether the key of a step's `after` precedes its range. A walk from that key would read other keys. */
-export function isAfterBeforeRange({ after, range }: QueryStep): boolean {
-  return after !== undefined && after.key < (range.start ?? "");
-}

@@ -94,6 +94,24 @@ Deno.test("each page of a cursor is checked anew, and has the version of the fir
   }
 });
 
+for (const [layout, open] of Object.entries({ "one shard": loneNode, placed: placedCluster })) {
+  // Guarantee: SEC-1
+  Deno.test(`a later page of ties has no key from between a token's prefixes: ${layout}`, async () => {
+    await using served = new ServedCluster(await open());
+    await served.grant("ac", { "a/": "read", "c/": "read" });
+    const keysIn = (prefix: string, count: number) =>
+      Array.from({ length: count }, (_, at) => `${prefix}${1_000 + at}`);
+    const [a, b, c] = [keysIn("a/", 3), keysIn("b/", 3), keysIn("c/", 450)];
+    for (const keys of [[...a, ...b], c.slice(0, 225), c.slice(225)]) {
+      await putAll(served.cluster, keys.map((key, at) => [key, { state: 1, n: -at }]));
+    }
+    for (const prefix of ["a/", "c/"]) await createIndexes(served.cluster, prefix, "state,n");
+    const first = await served.send("ac", { path: "/v1/kv?order=state&limit=3" });
+    const next = await served.send("ac", { path: `/v1/kv?limit=3&cursor=${first.body.cursor}` });
+    deepEqual([keysOf(first), keysOf(next)], [a, c.slice(0, 3)]);
+  });
+}
+
 // Guarantee: SEC-1
 Deno.test("a cursor neither ends nor extends the lease of another token", async () => {
   await using served = await serve(await loneNode());
