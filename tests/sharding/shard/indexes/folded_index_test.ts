@@ -1,6 +1,10 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { restoreFolder } from "../../../../server/backup/restore/restored_folder.ts";
 import { ImportFeed } from "../../../../sharding/backup/import_feed.ts";
 import { catalogOf, declaredAt } from "../../../../sharding/shard/model/catalog_journal.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../../../storage/env/mod.ts";
+import { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
+import { protect } from "../../../server/backup/declared_history.ts";
 import { clientOf } from "../../../support/server/cluster_client.ts";
 import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
 import {
@@ -9,8 +13,10 @@ import {
   loneNode,
   putAll,
 } from "../../../support/sharding/indexed_cluster.ts";
-import { told } from "../../../support/sharding/unique_users.ts";
-import { commit } from "../../router/placed_cluster.ts";
+import { dataDirectory, TestNode } from "../../../support/sharding/test_node.ts";
+import { builtIndex, expectAll, putUser, told } from "../../../support/sharding/unique_users.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
+import { commit, placedCluster } from "../../router/placed_cluster.ts";
 
 const long = "x".repeat(300);
 const login = (site: string, name: string): object => ({ site, name });
@@ -49,6 +55,48 @@ for (const shardCount of [1, 3]) {
     deepEqual((await scheduler.until(node.checkIndexes())).faults, []);
   });
 }
+
+for (const [layout, open] of Object.entries({ "one shard": loneNode, placed: placedCluster })) {
+  Deno.test(`a unique build fails on values that differ only in case: ${layout}`, async () => {
+    await using cluster = await open();
+    const rebuilt = async (fields: string) => {
+      await commit(cluster, createIndex("u/", fields, true));
+      const { clash } = await builtIndex(cluster);
+      const declaration = { action: "drop_index", prefix: "u/", fields } as const;
+      await commit(cluster, { kind: "declare", declaration });
+      return clash?.toSorted();
+    };
+    await commit(cluster, putUser("a", "Åda"));
+    await commit(cluster, putUser("b", "åDA"));
+    equal(await rebuilt("v"), undefined);
+    deepEqual(await rebuilt("nocase(v)"), ["u/a", "u/b"]);
+    await commit(cluster, putUser("b", "Ada"));
+    await commit(cluster, createIndex("u/", "nocase(v)", true));
+    equal((await builtIndex(cluster)).clash, undefined);
+    await expectAll(cluster, [..."cdefgh"].map((name) => [putUser(name, "ÅDA"), "u/a"]));
+  });
+}
+
+Deno.test("a restored directory keeps a unique index that ignores case", async () => {
+  await using cluster = await protect(await ArchivedCluster.open(["a"], { shardCount: 2 }));
+  await commit(cluster, putUser("a", "Åda"));
+  await commit(cluster, createIndex("u/", "nocase(v)", true));
+  await built(cluster);
+  const to = await commit(cluster, putUser("b", "Bob"));
+  await cluster.run(3_000);
+  const disk = new MemoryDisk();
+  await restoreFolder({
+    ...{ store: cluster.store, folder: `${cluster.state().past}/`, disk, scratchDirectory: "/s" },
+    ...{ to, dataDirectory, nodeName: "node1", layout: { shardCount: 3 } },
+    ...{ clock: new SystemClock(), random: new SeededRandom(7), logger: silentLogger },
+  });
+  await using node = await TestNode.openOn(disk, {});
+  const results = ["åDA", "BOB", "Ada"].map(async (value, at) =>
+    told(await node.database.run(putUser(`x${at}`, value), node.soon))
+  );
+  deepEqual(await Promise.all(results), ["u/a", "u/b", "committed"]);
+  deepEqual((await node.node.checkIndexes()).faults, []);
+});
 
 Deno.test("an index that ignores case serves only the conditions and orders that do", async () => {
   await using cluster = await loneNode();
