@@ -53,8 +53,6 @@ const jsonSuffix = /^[^;]*\+json\s*(?:;|$)/i;
 /** The result of `parseWithIntegerTexts` for each parsed object that has needed it. */
 const integerTexts = new WeakMap<object, object>();
 const ascii = /^[^\u0080-\uffff]*$/;
-const foldablePattern =
-  /[A-Z]|[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|\xf0[\x80-\xbf]{3}/g;
 const objectStart = /^\s*\{/;
 const encoder = new TextEncoder();
 /** Room for the UTF-8 of a short text: to make an array takes far longer than to fill it. */
@@ -85,7 +83,8 @@ export function bytesOfText(text: string): string {
 /** A queue appends this parameter to the type of a job's payload. */
 const queuedV8Type = `${contentTypeV8};ankylo-job=`;
 
-let foldingsByBytes: ReadonlyMap<string, string> | undefined;
+/** By the `packedAt` of a character. */
+let foldingsByBytes: ReadonlyMap<number, string> | undefined;
 let formTypeKept = "";
 let formKept: ValueForm = "bytes";
 
@@ -305,9 +304,9 @@ export function compareValues(left: FieldValue, right: FieldValue): number {
 
 /** Returns a value as `nocase(…)` compares it. Only the characters of valid UTF-8 in strings change. */
 export function folded<Value extends FieldValue>(value: Value): Value {
-  return typeof value === "string"
-    ? value.replace(foldablePattern, foldedCharacter) as Value
-    : value;
+  if (typeof value !== "string") return value;
+  // All versions of Unicode agree on ASCII.
+  return (ascii.test(value) ? value.toLowerCase() : foldedBytes(value)) as Value;
 }
 
 /** Returns the values of a field as a condition, an order or an index compares them. */
@@ -318,9 +317,36 @@ export function comparedValues<Value extends FieldValue>(
   return isFolded ? values.map(folded) : values;
 }
 
-function foldedCharacter(bytes: string): string {
-  foldingsByBytes ??= new Map(
-    Array.from(caseFoldings(), ([from, to]) => [bytesOfText(from), bytesOfText(to)]),
+/** Replicas run this without a pause. A `replace` with a callback would take several times as long. */
+function foldedBytes(bytes: string): string {
+  const foldings = foldingsByBytes ??= new Map(
+    Array.from(caseFoldings(), ([from, to]) => [packedAt(bytesOfText(from), 0), bytesOfText(to)]),
   );
-  return foldingsByBytes.get(bytes) ?? bytes;
+  // At most, two bytes become three.
+  const out = 2 * bytes.length <= shortBytes.length ? shortBytes : new Uint8Array(2 * bytes.length);
+  let end = 0;
+  for (let at = 0; at < bytes.length;) {
+    const first = bytes.charCodeAt(at);
+    const folding = first < 0xc2 ? undefined : foldings.get(packedAt(bytes, at));
+    if (folding === undefined) {
+      out[end++] = first >= 0x41 && first <= 0x5a ? first + 0x20 : first;
+      at++;
+      continue;
+    }
+    for (let place = 0; place < folding.length; place++) out[end++] = folding.charCodeAt(place);
+    at += sequenceLength(first);
+  }
+  return latin1Decode(out, 0, end);
+}
+
+/** Returns the bytes of a UTF-8 sequence as one number. Bytes past the end count as 0. */
+function packedAt(bytes: string, start: number): number {
+  const end = start + sequenceLength(bytes.charCodeAt(start));
+  let packed = 0;
+  for (let at = start; at < end; at++) packed = packed << 8 | bytes.charCodeAt(at);
+  return packed;
+}
+
+function sequenceLength(first: number): number {
+  return first < 0xc0 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
 }

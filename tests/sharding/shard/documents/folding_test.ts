@@ -19,3 +19,13 @@ Deno.test("folded() applies the whole table to UTF-8, and changes nothing else",
   deepEqual(kept.map(folded), kept);
   equal(folded("\xc3A"), "\xc3a");
 });
+
+Deno.test("folded() takes long text that grows, and characters between invalid bytes", () => {
+  for (const count of [1, 768, 769, 5_000]) {
+    equal(folded(bytesOfText("Ⱥ".repeat(count))), bytesOfText("ⱥ".repeat(count)));
+  }
+  const [upper, lower] = ["ÅZ\u{10400}", "åz\u{10428}"].map(bytesOfText);
+  for (const invalid of ["\xc3", "\xe2\x84", "\xf0\x90\x90", "\x85", "\xff", "@[`{"]) {
+    equal(folded(invalid + upper + invalid), invalid + lower + invalid);
+  }
+});
