@@ -112,7 +112,7 @@ const quotingRules: readonly QuotingRule[] = [
   [/^$/, "is empty"],
   [
     /\s(?:and|or)\s/i,
-    "contains AND or OR; put combined conditions in parentheses, as in (a=1 or b=2)",
+    "contains AND or OR; pass each condition separately, or combine them as in (a=1 or b=2)",
   ],
   [/[=<>|]/, "contains an operator; a condition has one of = != < <= > >= ^= *= :"],
   [/^\s|\s$/, "starts or ends with a space"],
