@@ -7,7 +7,7 @@
  */
 import { refusal } from "../core/errors.ts";
 import { inOrder } from "../core/wire.ts";
-import { caseFoldings } from "../unicode/case_folding.ts";
+import { caseFoldings } from "./case_folding.ts";
 
 /** A key and its decoded value. */
 export interface Document {

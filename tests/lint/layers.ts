@@ -10,7 +10,6 @@
  * Folders in one row may import each other. A row that names a file overrides the file's folder.
  */
 const layers: readonly (readonly string[])[] = [
-  ["client/unicode"],
   ["storage/env"],
   ["storage/model"],
   ["storage/log"],
@@ -160,13 +159,6 @@ interface Module {
 
 const modules: readonly Module[] = [
   {
-    name: "unicode",
-    files: /^client\/unicode\//,
-    entryPoints: ["client/unicode/case_folding.ts"],
-    uses: [],
-    isDeterministic: true,
-  },
-  {
     name: "env",
     files: /^storage\/env\//,
     entryPoints: ["storage/env/mod.ts", "storage/env/definitions.ts", "storage/env/invariant.ts"],
@@ -197,7 +189,7 @@ const modules: readonly Module[] = [
       "server/node/defaults.ts",
       "server/node/values.ts",
     ],
-    uses: ["env", "storage", "consensus", "unicode"],
+    uses: ["env", "storage", "consensus"],
     isDeterministic: true,
   },
   {
@@ -212,7 +204,7 @@ const modules: readonly Module[] = [
       "client/transport.ts",
       "client/unstorage.ts",
     ],
-    uses: ["unicode"],
+    uses: [],
   },
   {
     name: "server",

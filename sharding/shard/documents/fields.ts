@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { caseFoldings } from "../../../client/unicode/case_folding.ts";
+import { caseFoldings } from "./case_folding.ts";
 import {
   latin1Decode,
   mapInSteps,

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { caseFoldings } from "../../../../client/unicode/case_folding.ts";
+import { caseFoldings } from "../../../../sharding/shard/documents/case_folding.ts";
 import { bytesOfText, folded } from "../../../../sharding/shard/documents/fields.ts";
 
 Deno.test("the folding table is that of Unicode 17.0.0, and never changes", () => {
@@ -28,4 +28,13 @@ Deno.test("folded() takes long text that grows, and characters between invalid b
   for (const invalid of ["\xc3", "\xe2\x84", "\xf0\x90\x90", "\x85", "\xff", "@[`{"]) {
     equal(folded(invalid + upper + invalid), invalid + lower + invalid);
   }
+});
+
+Deno.test("the client has the nodes' table of case foldings", () => {
+  const [client, node] = ["client", "sharding/shard"].map((folder) =>
+    Deno.readTextFileSync(
+      new URL(`../../../../${folder}/documents/case_folding.ts`, import.meta.url),
+    )
+  );
+  equal(client, node);
 });

@@ -1,5 +1,8 @@
 /**
- * The simple case folding of Unicode 17.0.0, shared by nodes and the client. It imports nothing.
+ * The simple case folding of Unicode 17.0.0.
+ *
+ * `sharding/shard/documents/` and `client/documents/` have identical copies of this file: the client is packaged
+ * alone, and a node's saved `--allow-read` list does not include it.
  *
  * A runtime's `toLowerCase` follows that runtime's Unicode version, so replicas could disagree. This table decides
  * checks, index entries and uniqueness. On disk: never change it.
