@@ -58,6 +58,7 @@ export const vocabulary: Readonly<Record<string, Word>> = {
   // No index has the field `s`.
   "where": ({ position }) => `s>=${-position % 16}`,
   "order": () => "s",
+  "listKeys after": (draft) => JSON.stringify([0, key(draft)]),
   "getShards order": () => "worst",
   "select": () => "s",
   "group": () => "u",
@@ -105,6 +106,8 @@ export const omittedInputs: Readonly<Record<string, RegExp>> = {
     / (\w+Base64|start|end|all|cursor|renew|Last-Event-ID|Ankylo-Session|unchangedSince)$|^(getEvents|listQueues|listPartitions|listDivergedWrites) after$/,
   "It only chooses a replica, a time or a name":
     / (consistency|max_\w+|wait|progress|Ankylo-(Timeout|Retry-Scope)|X-Request-Id|label|delay|due|backoff|attempts|window|before|keepOld|etcdId|reason|requestsPerSecond|target)$|^getKey after$/,
+  "It only narrows a report about nodes":
+    /^(listRunning (address|node|min_age)|getNodes name|getShards node)$/,
   "It belongs to other kinds of mutations, which have it": /^run\w+ field$/,
   "It only makes the request conditional":
     / ([iI]f[\w-]*Match|If-\w+-Since|versionstamp|token|orAbsent)$/,
@@ -117,6 +120,7 @@ export const companions: Readonly<Record<string, readonly string[]>> = {
   // These share one form, because each adds little.
   "* Prefer": ["Idempotency-Key", "Ankylo-Explain", "Accept-Encoding"],
   "getHistory": ["values"],
+  "listKeys after": ["order"],
   "set": ["key", "value"],
   "get": ["key"],
   "delete": ["key"],
