@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { checkPrefix, mapInBatches } from "./adapters/key_names.ts";
+import { mapInBatches } from "./adapters/key_names.ts";
 import { keyv5Entries, type KeyvEntries, plainEntries } from "./adapters/keyv_layout.ts";
 import { PendingWrites } from "./adapters/pending_writes.ts";
 import { checkCall } from "./arguments/checked_calls.ts";
@@ -43,7 +43,6 @@ const signature = immediate({ db: defined, "prefix?": optional(text) });
  */
 export function keyvStore(db: Client, prefix = "keyv/"): KeyvStore {
   checkCall("keyvStore", [...arguments], signature);
-  checkPrefix(prefix);
   let current: string | undefined;
   /** The namespaces of the instances before the latest one. */
   const earlier = new Set<string | undefined>();

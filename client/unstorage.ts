@@ -4,7 +4,7 @@
  * @module
  */
 import type { Client } from "./mod.ts";
-import { checkPrefix, mapInBatches, versionOf } from "./adapters/key_names.ts";
+import { mapInBatches, versionOf } from "./adapters/key_names.ts";
 import { PendingWrites } from "./adapters/pending_writes.ts";
 import { checkCall } from "./arguments/checked_calls.ts";
 import { callback, defined, optional, text } from "./arguments/rules.ts";
@@ -49,7 +49,6 @@ export function unstorageDriver(
   { onError = warn }: { readonly onError?: (error: unknown) => void } = {},
 ): UnstorageDriver {
   checkCall("unstorageDriver", [...arguments], signature);
-  checkPrefix(prefix);
   const writes = new PendingWrites();
   const get = async (key: string) => await db.get(prefix + key) ?? null;
   const set = async (key: string, value: unknown, { ttl }: Writing = {}) => {

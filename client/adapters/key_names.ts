@@ -1,20 +1,9 @@
 /**
- * What the adapters for Keyv and unstorage share: the rule for prefixes, and reads that need no values.
+ * What the adapters for Keyv and unstorage share: reads that need no values.
  *
  * @module
  */
-import { AnkyloError } from "../core/errors.ts";
 import type { Client } from "../types.ts";
-
-/** @throws if the prefix could be the start of a sibling's name, as `t/1` is of `t/10`. */
-export function checkPrefix(prefix: string): void {
-  if (!/[\p{L}\p{M}\p{N}]$/u.test(prefix)) return;
-  throw new AnkyloError(
-    "invalid",
-    `Cannot use the prefix "${prefix}": it would include the keys of "${prefix}2". ` +
-      `End it with a separator, as in "${prefix}/", and copy any existing keys there`,
-  );
-}
 
 /** Returns the version of a key without downloading its value, or undefined if it is absent. */
 export async function versionOf(db: Client, key: string): Promise<string | undefined> {

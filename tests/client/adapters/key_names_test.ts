@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok, throws } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { keyvStore } from "../../../client/keyv.ts";
 import { memory } from "../../../client/memory.ts";
 import { type Client, connect } from "../../../client/mod.ts";
@@ -8,16 +8,6 @@ import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { patient } from "../stand_ins.ts";
 
 const large = "x".repeat(100_000);
-
-Deno.test("an adapter refuses a prefix that could be the start of another", async () => {
-  await using db = connect("http://test", { fetch: memory() });
-  for (const open of [keyvStore, unstorageDriver]) {
-    for (const prefix of ["t/1", "cache", "café"]) {
-      throws(() => open(db, prefix), { code: "invalid" });
-    }
-    for (const prefix of ["", "t/1/", "cache:", "cache-"]) ok(open(db, prefix));
-  }
-});
 
 Deno.test("an adapter's existence check sees the writes that were called before it", async () => {
   const fake = memory();
