@@ -48,7 +48,7 @@ Deno.test("narrowestCommand() gives data threads their ports, and those of other
 
 Deno.test("narrowestCommand() lets a node read the file of each field, and write none", async () => {
   const files = configFields.filter(({ name }) =>
-    /(File|Cert|Key|Ca)$/.test(name) && name !== "partitionKey"
+    /(File|Cert|Key|Ca)$/.test(name) && name !== "partitionKey" && name !== "jwtIssuersFile"
   );
   ok(files.length >= 8);
   const { allowed } = await printed(
@@ -62,6 +62,22 @@ Deno.test("narrowestCommand() lets a node read the file of each field, and write
   const { command } = await printed("--archive-key-file none");
   deepEqual(command.match(/\S*none/g), ["none"]);
 });
+
+Deno.test("narrowestCommand() lets a node read its JWT issuers, and reach their keys", () =>
+  withFolder(async (folder) => {
+    const path = `${folder}/issuers.json`;
+    const issuers = ["https://login.example/jwks", "jwks.json"].map((keys, at) => ({
+      issuer: `https://login.example/${at}`,
+      audience: "ankylo",
+      keys,
+      rules: [{ subject: "shop", token: "shop" }],
+    }));
+    await Deno.writeTextFile(path, JSON.stringify(issuers));
+    const { allowed } = await printed(["--jwt-issuers-file", path]);
+    deepEqual(allowed("read").slice(1, -rooms.length), [path, `${folder}/jwks.json`]);
+    ok(allowed("net").includes("login.example:443"));
+    deepEqual(allowed("write"), [resolve("data")]);
+  }));
 
 Deno.test("narrowestCommand() knows each field that may name a place", () => {
   const plain = /^(DURATION|SIZE|N|PERCENT|NAME|LABEL|TOKEN|ORIGIN|FILE|DIR)$/;
