@@ -73,8 +73,17 @@ Deno.test("narrowestCommand() lets a node read its JWT issuers, and reach their 
       rules: [{ subject: "shop", token: "shop" }],
     }));
     await Deno.writeTextFile(path, JSON.stringify(issuers));
-    const { allowed } = await printed(["--jwt-issuers-file", path]);
-    deepEqual(allowed("read").slice(1, -rooms.length), [path, `${folder}/jwks.json`]);
+    const { allowed } = await printed([
+      "--access-token-file",
+      "tokens",
+      "--jwt-issuers-file",
+      path,
+    ]);
+    deepEqual(allowed("read").slice(1, -rooms.length), [
+      resolve("tokens"),
+      path,
+      `${folder}/jwks.json`,
+    ]);
     ok(allowed("net").includes("login.example:443"));
     deepEqual(allowed("write"), [resolve("data")]);
   }));
