@@ -43,7 +43,7 @@ STRICT = (
 )
 # The methods that need one of their optional parameters, and the parameters that need another.
 SELECTING = ("delete_all",)
-COMPANIONS = {"replace": ["job_id"]}
+COMPANIONS = {"replace": ["job_id"], "list.after": ["order"], "page.after": ["order"]}
 
 admin = ankylo.Client(URL, timeout=60)
 lease = admin.lease(600)
@@ -89,7 +89,8 @@ def samples(method, name, version):
         "query": {"ttl": "1h"},
         "headers": {"if-match": version},
         **dict.fromkeys(["value", "default", "body"], "text"),
-        **dict.fromkeys(["version", "if_version", "at", "to", "after"], version),
+        **dict.fromkeys(["version", "if_version", "at", "to"], version),
+        "after": [1, "k/1"] if method in ("list", "page") else version,
         **dict.fromkeys(["field", "fields", "order"], "n"),
         **{total: ["n"] for total in ("sum", "avg", "min", "max")},
         **dict.fromkeys(["ttl", "window", "delay", "max_staleness", "time_limit"], 600),
@@ -134,7 +135,8 @@ def cases():
                 required = [one.name for one in parameters if one.default is one.empty]
                 for name in (None, *(one.name for one in parameters)):
                     given = [name] if name else ["prefix"] if method in SELECTING else []
-                    yield kind, method, name, [*required, *given, *COMPANIONS.get(name, ())]
+                    others = COMPANIONS.get(f"{method}.{name}") or COMPANIONS.get(name, ())
+                    yield kind, method, name, [*required, *given, *others]
 
 
 async def main():
