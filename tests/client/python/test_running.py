@@ -7,14 +7,16 @@ from node import NodeTest, api, until
 
 
 def cancel(kind, name):
-    """Wait for a running request of one kind whose keys begin with a name, and cancel it."""
+    """Wait for running requests of one kind whose keys begin with a name, and cancel them."""
 
-    def found():
-        rows = api.get("/v1/running", params={"kind": kind, "limit": 1000}).json()["requests"]
-        return [row["id"] for row in rows if row["shape"].startswith(name)]
+    until(lambda: cancel_listed(kind, name))
 
-    until(found)
-    api.post("/v1/admin/running/cancel", json={"id": found()[0]}).raise_for_status()
+
+def cancel_listed(kind, name):
+    """Return how many were cancelled."""
+    rows = api.get("/v1/running", params={"kind": kind, "limit": 1000}).json()["requests"]
+    ids = [row["id"] for row in rows if row["shape"].startswith(name)]
+    return sum(api.post("/v1/admin/running/cancel", json={"id": id}).json()["count"] for id in ids)
 
 
 class Cancellations(NodeTest):
@@ -33,12 +35,13 @@ class Cancellations(NodeTest):
 
     def test_a_lock_waiter_leaves_the_queue(self):
         def wait():
-            with self.connect().lock("cancelled"):
+            with self.connect().lock(self.key):
                 self.fail("It has the lock")
 
-        with ThreadPoolExecutor() as pool, self.db.lock("cancelled"):
+        with ThreadPoolExecutor() as pool, self.db.lock(self.key):
             waiting = pool.submit(wait)
-            cancel("lock", "lock/")
+            # A shape does not name the lock, and a waiter opens a new watch every few seconds.
+            until(lambda: not cancel_listed("lock", "lock/") and waiting.done())
             self.assertIsInstance(waiting.exception(), RequestCancelledError)
-            keys = [entry.key for entry in self.db.list("lock/cancelled")]
-            self.assertEqual(keys, ["lock/cancelled"])
+            keys = [entry.key for entry in self.db.list(f"lock/{self.key}")]
+            self.assertEqual(keys, [f"lock/{self.key}"])

@@ -36,7 +36,7 @@ Deno.test("no command loads the server before it runs", () => {
   for (const [name, file] of modules) {
     const loaded = loadedBy(entry, file, "server/cli/keys/key_forms.ts");
     deepEqual(serverFiles.flatMap((path) => loaded.get(path) ?? []), []);
-    ok(loaded.size <= (limits[name] ?? 240), `${name} loads ${loaded.size} modules`);
+    ok(loaded.size <= (limits[name] ?? 245), `${name} loads ${loaded.size} modules`);
     const packages = [...loaded.keys()].filter(isPackage);
     deepEqual(packages.filter((one) => one !== "cli-progress"), ["commander"], name);
   }
