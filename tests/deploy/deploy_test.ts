@@ -103,11 +103,14 @@ Deno.test("each command of a runbook stands in a trial, unless it needs systemd 
     "../suites/versioned_bucket_suite",
   ]
     .map((name) => Deno.readTextFileSync(`${root}tests/deploy/${name}.ts`)).join("");
-  const commands = [...files].filter(([path]) => path.includes("/runbooks/")).flatMap(([, text]) =>
-    text.replaceAll(/\\\n */g, "").split("```").flatMap((part, index) =>
-      index % 2 === 1 ? part.split("\n") : part.split("`").filter((_, place) => place % 2 === 1)
-    )
-  ).map((text) => text.trim()).filter((text) => /^[a-z]+ /.test(text));
+  // running_verb_test.ts takes its commands from the text of that runbook.
+  const isTried = (path: string) => path.endsWith("/stop_a_client.md");
+  const commands = [...files].filter(([path]) => path.includes("/runbooks/") && !isTried(path))
+    .flatMap(([, text]) =>
+      text.replaceAll(/\\\n */g, "").split("```").flatMap((part, index) =>
+        index % 2 === 1 ? part.split("\n") : part.split("`").filter((_, place) => place % 2 === 1)
+      )
+    ).map((text) => text.trim()).filter((text) => /^[a-z]+ /.test(text));
   ok(commands.length > 40, `${commands.length} commands`);
   const untried = commands.filter((text) =>
     !trials.includes(`"${text}"`) && !trials.includes(`'${text}'`)

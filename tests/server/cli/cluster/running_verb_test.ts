@@ -32,7 +32,7 @@ Deno.test("the runbook's commands find, limit and cancel one client", () =>
       "running cancel ID": /reports .* 127\.0\.0\.1 .* watch [^]*cancelled 1 request\n/,
       "running cancel --by reports": /cancelled 1 request\n/,
       "running cancel --address 10.0.0.7": /^nothing was cancelled/,
-      "running --by reports": /^no running requests/,
+      "running list --by reports": /^no running requests/,
       "token limit reports --remove": /no rate limit/,
     };
     for (const [line, pattern] of Object.entries(expected)) {
