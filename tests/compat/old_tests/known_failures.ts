@@ -22,6 +22,30 @@ export type Edit = readonly [before: string, after: string];
 
 export const knownFailures: readonly KnownFailure[] = [
   {
+    change: "`memory()` supports `where`",
+    tests: {
+      "tests/client/queries/range_test.ts": [
+        "memory() refuses a query, and does not answer without its conditions",
+      ],
+    },
+  },
+  {
+    change: "list the pins of all nodes",
+    tests: {
+      "tests/server/cli/admin/vacuum_verb_test.ts": [
+        "printHolders() puts what the watermark waits for first",
+      ],
+    },
+  },
+  {
+    change: "`--jwt-issuers-file` maps issuers",
+    edits: {
+      "tests/server/cli/cluster/permissions_test.ts": [
+        [' && name !== "partitionKey"', ' && name !== "partitionKey" && name !== "jwtIssuersFile"'],
+      ],
+    },
+  },
+  {
     change: "The Keyv store keeps namespaces apart",
     tests: {
       "tests/client/keyv_test.ts": [
