@@ -148,8 +148,8 @@ trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given
   match(await run("ankylo upgrade finalize"), /: finalized\n/);
 
   await run("ankylo status");
-  match(await run("ankylo status --compare"), /node2/);
-  match(await run("ankylo status --node node2"), /node2/);
+  match(await run("ankylo status --compare"), /n2/);
+  match(await run("ankylo status --node node2"), /n2/);
   await run("ankylo drain node2");
   await run("ankylo top");
   await run("ankylo hot");
