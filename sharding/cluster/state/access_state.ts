@@ -12,6 +12,7 @@
  *
  * @module
  */
+import { type Quota, type QuotaChange, type QuotaRefusal, withQuota } from "./quota_state.ts";
 
 /** Levels of rights, the lowest first. Each includes those before it. */
 export const rightLevels = ["read", "write", "admin"] as const;
@@ -65,12 +66,6 @@ export interface EndedToken extends Pick<MadeToken, "id" | "name" | "makers"> {
     readonly fromMicros: number;
     readonly atMicros: number;
   };
-}
-
-/** A bound for what the keys under a prefix take on disk. */
-export interface Quota {
-  readonly prefix: string;
-  readonly sizeBytesMax: number;
 }
 
 /** A seal of the audit of one member: its last one, or one that its trail has lost. */
@@ -127,8 +122,7 @@ export type AccessChange =
     readonly by?: string;
   }
   | { readonly step: "use"; readonly ids: readonly string[]; readonly atMicros: number }
-  /** Without a size it removes the quota. */
-  | { readonly step: "quota"; readonly prefix: string; readonly sizeBytesMax?: number }
+  | QuotaChange
   | {
     readonly step: "seal";
     readonly seal: AuditSeal;
@@ -144,7 +138,7 @@ export interface AccessRefusal {
     | "name_taken"
     | "too_many_tokens"
     | "too_many_made"
-    | "too_many_quotas"
+    | QuotaRefusal["code"]
     | "changing"
     | "unknown_token"
     | "unknown_maker";
@@ -152,7 +146,7 @@ export interface AccessRefusal {
 }
 
 /** Limits of the state. */
-export const accessLimits = { tokenCount: 1_000, madeCount: 100, quotaCount: 256 } as const;
+export const accessLimits = { tokenCount: 1_000, madeCount: 100 } as const;
 
 const endedCountMax = 200;
 
@@ -185,7 +179,7 @@ export function withAccess(
 ): AccessState | AccessRefusal {
   switch (change.step) {
     case "quota":
-      return withQuota(state, change);
+      return withQuota(state, change, protocol);
     case "seal":
       return withSeal(state, change, { atMicros, memberIds });
     default: {
@@ -378,17 +372,4 @@ function withSeal(
     .filter(({ endedAtMicros = atMicros }) => atMicros - endedAtMicros < endedSealMicros);
   const tooMany = seals.filter(isGone).slice(0, -goneSealCountMax);
   return { ...state, seals: seals.filter((kept) => !tooMany.includes(kept)) };
-}
-
-function withQuota(
-  state: AccessState,
-  { prefix, sizeBytesMax }: Extract<AccessChange, { step: "quota" }>,
-): AccessState | AccessRefusal {
-  const quotas = state.quotas.filter((quota) => quota.prefix !== prefix);
-  if (sizeBytesMax === undefined) return { ...state, quotas };
-  if (quotas.length >= accessLimits.quotaCount) {
-    return { code: "too_many_quotas", reason: `The limit of ${quotas.length} quotas is reached` };
-  }
-  quotas.push({ prefix, sizeBytesMax });
-  return { ...state, quotas: quotas.sort((left, right) => left.prefix < right.prefix ? -1 : 1) };
 }

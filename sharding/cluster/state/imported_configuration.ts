@@ -10,11 +10,11 @@ import {
   accessLimits,
   type AccessState,
   type MadeToken,
-  type Quota,
   type TokenLimit,
   withLimit,
   withTokens,
 } from "./access_state.ts";
+import type { Quota } from "./quota_state.ts";
 import type { PolicyHandover } from "./archive_state.ts";
 import { type ClusterSettings, clusterSettingsDefault } from "./member.ts";
 import type { RetiredToken } from "./retired_tokens.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { ignore } from "../../../../storage/env/mod.ts";
-import { accessLimits, prefixRange, ShardError } from "../../../node/mod.ts";
+import { prefixRange, quotaCountMax, ShardError } from "../../../node/mod.ts";
 import type { Quotas, QuotaUse } from "../../../requests/access/quotas.ts";
 import { parseSize, sizeHint } from "../../../config/values.ts";
 import { RequestError } from "../../../formats/errors.ts";
@@ -124,7 +124,7 @@ async function change(
   if (outcome.isDone) return;
   const message = `Cannot change the quota: ${outcome.reason}`;
   throw outcome.code === "too_many_quotas"
-    ? new RequestError("invalid_request", message, { limit: accessLimits.quotaCount })
+    ? new RequestError("invalid_request", message, { limit: quotaCountMax })
     : new RequestError("refused", message, { reason: outcome.code });
 }
 
