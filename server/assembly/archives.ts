@@ -12,6 +12,7 @@ import {
   noKeyId,
   ServingClock,
 } from "../../storage/env/mod.ts";
+import { pathOfTarget } from "../config/file_urls.ts";
 import { openStore, type StoreAccess } from "../object_stores/open_store.ts";
 import { type ArchiveSetup, checkTargets } from "../config/archive_settings.ts";
 import { ConfigError, type ServerConfig } from "../config/config.ts";
@@ -34,7 +35,7 @@ export function openArchives(
 
 /** Creates the directories of archives whose stores cannot, because they lack the permission to sync the parent. */
 export function makeConfinedFolders(archives: readonly ConfiguredArchive[]): void {
-  for (const path of archives.flatMap(({ target }) => pathOf(target) ?? [])) {
+  for (const path of archives.flatMap(({ target }) => pathOfTarget(target) ?? [])) {
     if (maySyncParent(path)) continue;
     // An unavailable archive must not stop the node. Its store reports the error later.
     ignoring(Error, () => Deno.mkdirSync(path, { recursive: true, mode: 0o700 }));
@@ -67,7 +68,7 @@ export function storeAccess(config: ServerConfig): StoreAccess {
 /** Opens the store of an archive. @throws {ArchiveError} @throws {ConfigError} without the permission to use it. */
 function openArchive(setup: ArchiveSetup, config: ServerConfig): ConfiguredArchive {
   const { store, target, url } = openStore(setup.url, storeAccess(config));
-  const path = pathOf(target);
+  const path = pathOfTarget(target);
   for (const name of path === undefined ? [] : ["read", "write"] as const) {
     if (Deno.permissions.querySync({ name, path }).state === "granted") continue;
     const advice = permissionAdvice(`--allow-${name}=${path}`);
@@ -99,8 +100,4 @@ async function createRoot(path: string): Promise<void> {
 
 function maySyncParent(path: string): boolean {
   return Deno.permissions.querySync({ name: "read", path: `${path}/..` }).state === "granted";
-}
-
-function pathOf(target: string): string | undefined {
-  return target.startsWith("file://") ? target.slice("file://".length) : undefined;
 }

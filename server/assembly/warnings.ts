@@ -55,6 +55,8 @@ interface DataDirectory {
  * alone: somebody may have chosen them, for a backup.
  */
 function warnIfReadableByOthers({ dataDirectory, logger }: DataDirectory): void {
+  // Windows has access control lists, and reports the same mode for every directory.
+  if (Deno.build.os === "windows") return;
   const isOpen = (path: string) => ((Deno.statSync(path).mode ?? 0) & 0o077) !== 0;
   const folders = ["log", "groups"].map((name) => `${dataDirectory}/${name}`);
   if (!isOpen(dataDirectory) || !folders.some(isOpen)) return;

@@ -4,6 +4,7 @@
  * @module
  */
 import { parseBoolean } from "../formats/booleans.ts";
+import { urlOfPath } from "./file_urls.ts";
 
 /** The URL parameters that set the backup policy of an archive. */
 export const policyParameters: readonly string[] = [
@@ -19,7 +20,7 @@ const explicitPathPattern = /^(\.{0,2}[/\\]|[a-z]:[/\\])/i;
 
 /** Returns the `file:` URL of a plain path. Other text is returned for the caller to validate. */
 export function archiveUrl(text: string): string {
-  if (isPlainPath(text)) return fileUrl(text);
+  if (isPlainPath(text)) return urlOfPath(text);
   return text.replace(/^file:\/\/(?=\.\.?\/)/, "file:").replace(
     /^file:\/\/localhost\//,
     "file:///",
@@ -55,12 +56,6 @@ function isPlainPath(text: string): boolean {
   return !/^$|^[~$\s-]|:|\/\/|^(none|never|null)$/i.test(text) && parseBoolean(text) === undefined;
 }
 
-function fileUrl(path: string): string {
-  return `file:${path.startsWith("/") ? "//" : ""}${
-    path.replaceAll(/[%?#,]/g, encodeURIComponent)
-  }`;
-}
-
 function resolved(url: string, resolvePath: (path: string) => string): string {
   if (!/^file:[^/#][^#]*$/.test(url)) return url;
   let path: string;
@@ -71,7 +66,7 @@ function resolved(url: string, resolvePath: (path: string) => string): string {
     return url;
   }
   const found = resolvePath(path);
-  return found === path ? url : fileUrl(found);
+  return found === path ? url : urlOfPath(found);
 }
 
 /** Returns the URL of one timeline of an archive. The parameters stay at the end. */

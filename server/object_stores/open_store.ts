@@ -15,8 +15,9 @@
  *
  * @module
  */
-import { resolve } from "node:path";
+import { resolve, sep } from "node:path";
 import { archiveUrl, policyParameters, withoutPolicy } from "../config/archive_url.ts";
+import { pathOfUrl, targetOfPath, urlOfPath } from "../config/file_urls.ts";
 import {
   ArchiveError,
   type AsOfOptions,
@@ -156,27 +157,22 @@ function openFolder(url: string, { directory = "." }: StoreAccess, clock: Clock)
       `${unknown} is not a parameter of a directory; use ${policyParameters.join(", ")}`,
     );
   }
-  const path = /^file:(?:\/\/(?=\/))?([^?#]+)$/.exec(url)?.[1];
-  if (path === undefined) throw refused(url, forms);
-  if (path.startsWith("//")) {
-    throw refused(
-      url,
-      `a file URL must not have a host: write file:///${path.slice(2)} or file:FOLDER`,
-    );
-  }
-  const { root, past } = splitPast(resolve(directory, decodedPath(url, path)));
+  if (!/^file:[^?#]+$/.test(url)) throw refused(url, forms);
+  const { root, past } = splitPast(folderOf(url, resolve(directory)), sep);
   const options = { writer: crypto.randomUUID().slice(0, 8), clock };
   const store = new FolderStore(new DenoDisk(), root, { ...options, isOwn: isArchiveName });
-  const target = `file://${root}`;
-  return { store, target, url: target.replaceAll(/[%?#]/g, encodeURIComponent), past };
+  return { store, target: targetOfPath(root), url: urlOfPath(root), past };
 }
 
-function decodedPath(url: string, path: string): string {
+function folderOf(url: string, directory: string): string {
+  // On Windows, a host names a network share.
+  const host = /^file:\/\/(?!\/)(.*)/s.exec(url)?.[1];
   try {
-    return decodeURIComponent(path);
-  } catch {
-    throw refused(url, "write %25 for a percent sign");
+    if (host === undefined || sep === "\\") return pathOfUrl(url, directory);
+  } catch (error) {
+    throw refused(url, error instanceof URIError ? "write %25 for a percent sign" : forms);
   }
+  throw refused(url, `a file URL must not have a host: write file:///${host} or file:FOLDER`);
 }
 
 function openBucket(url: string, { environment }: StoreAccess, clock: Clock): Opened {
@@ -213,8 +209,11 @@ function openBucket(url: string, { environment }: StoreAccess, clock: Clock): Op
 }
 
 /** Splits a timeline off the end of a path. */
-function splitPast(path: string): { readonly root: string; readonly past: string | undefined } {
-  const slash = path.lastIndexOf("/");
+function splitPast(
+  path: string,
+  separator = "/",
+): { readonly root: string; readonly past: string | undefined } {
+  const slash = path.lastIndexOf(separator);
   const last = path.slice(slash + 1);
   return isTimelineName(last)
     ? { root: path.slice(0, slash), past: last }

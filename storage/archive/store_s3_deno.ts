@@ -164,7 +164,7 @@ export class S3Store implements ObjectStore, VersionedStore {
     const expiry = headers.get("x-amz-expiration") ?? "";
     const atMs = this.respondedAtMs ?? this.#options.clock.wallMicros() / 1_000;
     this.#lifecycle.record({ name, sizeBytes: bytes.length, atMs }, expiry);
-    // A directory bucket always sends "NotImplemented".
+    // Only a rule has fields. Some stores send a word such as "NotImplemented".
     if (expiry.includes("=")) {
       this.remarks.add(
         `A lifecycle rule deletes objects that a restore may need: remove it (${expiry})`,

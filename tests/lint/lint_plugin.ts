@@ -8,7 +8,7 @@
  *  - `ankylo/floating-promise`: an asynchronous function of the same file, or `fc.assert`, is awaited,
  *    returned or handed on.
  *  - `ankylo/console`: `no-console` is not bypassed through `globalThis`, except in listed files.
- *  - `ankylo/file-url-path`: the `pathname` of a file URL is percent-encoded, and so is no file path.
+ *  - `ankylo/file-url-path`: paths and file URLs are converted by the standard functions, not as text.
  *
  * What needs more than one file is in `source_rules.ts`.
  *
@@ -213,7 +213,22 @@ const fileUrlPath: Deno.lint.Rule = {
     };
     const report = (node: Deno.lint.Node): void =>
       context.report({ node, message: "Cannot use a file URL's pathname: call fileURLToPath()" });
+    // Tests spell out the URLs that users type. The other two files convert no native path.
+    const mayJoin = /^tests\/|^server\/(config\/file_urls|api\/dashboard\/join_modules)\.ts$/
+      .test(relativePath(context.filename));
+    const judgeText = (node: Deno.lint.Node, pattern: RegExp): void => {
+      if (mayJoin || !pattern.test(context.sourceCode.getText(node))) return;
+      const message = "Cannot convert a file URL as text: call pathToFileURL() or fileURLToPath()";
+      context.report({ node, message });
+    };
     return {
+      TemplateLiteral: (node) => judgeText(node, /^`file:\/*\$\{/),
+      BinaryExpression: (node) => judgeText(node, /^"file:\/*" \+/),
+      CallExpression: (node) =>
+        judgeText(
+          node,
+          /\.(replace\(("file:\/*"|\/\^file:[\\/]*), ""|slice\("file:\/*"\.length)\)$/,
+        ),
       VariableDeclarator({ id, init }) {
         if (init === null || !isFileUrl(init)) return;
         if (id.type === "Identifier") fileUrlNames.add(id.name);

@@ -13,6 +13,18 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
     'const { pathname } = new URL("a", import.meta.url);',
     'const root = new URL("..", import.meta.url); new URL("a", root).pathname;',
   ].map((source) => ({ name: source, path: "tests/a.ts", source, want: ["ankylo/file-url-path"] })),
+  ...[
+    "`file://${path}`;",
+    '"file://" + path;',
+    'url.slice("file://".length);',
+    'url.replace("file://", "");',
+    'url.replace(/^file:\\/\\//, "");',
+  ].map((source) => ({
+    name: source,
+    path: "server/a.ts",
+    source,
+    want: ["ankylo/file-url-path"],
+  })),
   {
     name: "the path of a request",
     path: "tests/a.ts",

@@ -6,6 +6,7 @@
 import type { Command } from "commander";
 import { isAbsolute, resolve } from "node:path";
 import { archiveUrl, withoutPolicy } from "../../config/archive_url.ts";
+import { targetOfPath } from "../../config/file_urls.ts";
 import { momentHint, parseMoment } from "../../formats/times.ts";
 import type { ObjectStore } from "../../node/mod.ts";
 import { noKeyId } from "../../../storage/env/mod.ts";
@@ -189,7 +190,7 @@ export function archivePath<Path extends string>(
 /** Returns the name under which a cluster knows an archive: a bucket's URL without parameters. */
 function targetOf(url: string): string {
   if (url.startsWith("s3:")) return url.split("?")[0];
-  return isAbsolute(url) ? `file://${resolve(url)}` : withoutPolicy(archiveUrl(url));
+  return isAbsolute(url) ? targetOfPath(resolve(url)) : withoutPolicy(archiveUrl(url));
 }
 
 /** Time in which a backlog of the log may still come into the archive. */

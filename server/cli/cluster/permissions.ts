@@ -14,6 +14,7 @@
 import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { chainPermissions } from "../../object_stores/credential_chain.ts";
+import { pathOfTarget } from "../../config/file_urls.ts";
 import { bucketVariables, openStore } from "../../object_stores/open_store.ts";
 import { frontSources } from "../../threads/front_count.ts";
 import { readArchives } from "../../config/archive_settings.ts";
@@ -63,7 +64,7 @@ export function narrowestCommand(
   const followed = config.text("follow");
   const places = followed === undefined ? archives : [...archives, placeOf(followed)];
   const foldersOf = (stores: typeof places) =>
-    stores.flatMap(({ target }) => /^file:\/\/(.*)/s.exec(target)?.[1] ?? []);
+    stores.flatMap(({ target }) => pathOfTarget(target) ?? []);
   const pathsOf = (shape: string) =>
     config.settings.filter((setting) => setting.field.shape === shape && isPath(setting))
       .map(({ value }) => resolve(String(value)));
