@@ -21,9 +21,12 @@ export async function logInWithServiceAccount(site: Installation): Promise<void>
   await site.untilRolledOut();
   const image = await site.run("kubectl get pod $NAME-0 -o 'jsonpath={.spec.containers[0].image}'");
   for (const [account, output] of [["web", expectedOfWeb], ["other", /matches no rule/]] as const) {
-    await site.run(`kubectl create serviceaccount ${account}; echo "$POD" | kubectl create -f -`, {
-      POD: JSON.stringify(clientPod(site, { account, image })),
-    });
+    await site.run(
+      `kubectl create serviceaccount ${account}; printf %s "$POD" | kubectl create -f -`,
+      {
+        POD: JSON.stringify(clientPod(site, { account, image })),
+      },
+    );
     await untilPrinted(
       site,
       `kubectl get pod ${account} -o 'jsonpath={.status.phase}'`,
