@@ -7,6 +7,7 @@
  * @module
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -98,6 +99,10 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   );
   // In its own process group, the shell survives a signal to that of the tests.
   const child = spawn("sh", ["-c", supervisor, "sh", directory, ...serve], { env, detached: true });
+  await once(child, "spawn").catch((cause: Error) => {
+    rmSync(directory, { recursive: true, force: true });
+    throw cannotStart(`it needs the shell sh; on Windows, use WSL (${cause.message})`);
+  });
   const ended = new Promise<void>((resolve) => child.on("close", resolve).on("error", resolve));
   child.stdin.on("error", () => {});
   const stop = async () => {
@@ -143,17 +148,13 @@ function readyUrl(child: ChildProcess, timeoutMs: number): Promise<string> {
   const late = alarm(timeoutMs);
   let [output, log] = ["", ""];
   return new Promise<string>((resolve, reject) => {
-    const fail = (reason: string) => {
-      const message = `Cannot start the test server: ${reason}\n${log}`.trimEnd();
-      reject(new AnkyloError("failed", message, { code: "cannot_start" }));
-    };
+    const fail = (reason: string) => reject(cannotStart(`${reason}\n${log}`.trimEnd()));
     child.stderr?.on("data", (chunk) => log = (log + chunk).slice(-logLengthMax));
     child.stdout?.on("data", (chunk) => {
       output = (output + chunk).slice(-logLengthMax);
       const url = /^ready (\S+)\n/m.exec(output)?.[1];
       if (url) resolve(url);
     });
-    child.on("error", ({ message }) => fail(message));
     child.on("close", (code) =>
       fail(
         code === 127
@@ -162,6 +163,11 @@ function readyUrl(child: ChildProcess, timeoutMs: number): Promise<string> {
       ));
     late.signal.onabort = () => fail(`it was not ready within ${timeoutMs} ms`);
   }).finally(late.clear);
+}
+
+function cannotStart(reason: string): AnkyloError {
+  const message = `Cannot start the test server: ${reason}`;
+  return new AnkyloError("failed", message, { code: "cannot_start" });
 }
 
 function keepAlive(child: ChildProcess, isKept: boolean): void {

@@ -52,10 +52,13 @@ async function packStage(
   return `${folder}/${name.trim()}`;
 }
 
-/** The checkout lists its dependencies as optional only because `deno task` would otherwise download them. */
+/**
+ * The checkout lists all dependencies as optional, because `deno task` would otherwise download them. Deno stays
+ * optional: its install script fails without glibc, where the client still works.
+ */
 function fullManifest(): object {
-  const { scripts: _, optionalDependencies, ...rest } = source;
-  return { ...rest, dependencies: optionalDependencies };
+  const { scripts: _, optionalDependencies: { deno, ...dependencies }, ...rest } = source;
+  return { ...rest, dependencies, optionalDependencies: { deno } };
 }
 
 function clientManifest(): object {

@@ -1,4 +1,4 @@
-import { deepEqual, equal, rejects, throws } from "node:assert/strict";
+import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import project from "../../deno.json" with { type: "json" };
 import { relocated, withNamedExports } from "../../deploy/npm/build.ts";
 import { buildInputs, prepare } from "../../deploy/npm/prepare.ts";
@@ -69,6 +69,24 @@ Deno.test("an installed ankylo gives only a node the allocator's thresholds", ()
         env: { PATH: Deno.env.get("PATH") ?? "", package_deno: `${folder}/deno` },
       }).output();
       equal(new TextDecoder().decode(stdout), expected);
+    }
+  }));
+
+Deno.test("without Deno, an installed ankylo names the cause", () =>
+  withFolder(async (folder) => {
+    Deno.mkdirSync(`${folder}/bin`);
+    Deno.copyFileSync("deploy/npm/ankylo", `${folder}/bin/ankylo`);
+    Deno.writeTextFileSync(`${folder}/bin/uname`, "#!/bin/sh\necho Linux\n", { mode: 0o755 });
+    for (const [status, cause] of [[0, /optional dependencies/], [1, /need glibc/]] as const) {
+      Deno.writeTextFileSync(`${folder}/bin/getconf`, `#!/bin/sh\nexit ${status}\n`, {
+        mode: 0o755,
+      });
+      const { code, stderr } = await new Deno.Command("/bin/sh", {
+        args: [`${folder}/bin/ankylo`, "serve"],
+        env: { PATH: `${folder}/bin:${Deno.env.get("PATH")}` },
+      }).output();
+      equal(code, 1);
+      match(new TextDecoder().decode(stderr), cause);
     }
   }));
 

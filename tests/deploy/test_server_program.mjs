@@ -39,6 +39,10 @@ if (role) {
 
   await rejects(startTestServer({ settings: { retention: "soon" } }), /retention/);
   await rejects(startTestServer({ command: ["./missing"] }), /not found/);
+  const { PATH } = process.env;
+  process.env.PATH = "/missing";
+  await rejects(startTestServer(), { code: "cannot_start", message: /needs the shell/ });
+  process.env.PATH = PATH;
 
   for (const role of ["killed", "forgetful"]) {
     const child = spawn(process.execPath, [process.argv[1], role], {
