@@ -18,11 +18,11 @@ jobs:
       image: node:26-bookworm
       options: --privileged --cgroupns=host --init --shm-size=1g
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           fetch-depth: 0 # The differential test runs the previous release
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -36,11 +36,11 @@ jobs:
       image: node:26-bookworm
       options: --init --shm-size=1g
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           fetch-depth: 0 # The tests of the previous release
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

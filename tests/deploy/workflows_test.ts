@@ -16,3 +16,15 @@ Deno.test("the release workflow waits for the gate, and builds with the package'
   doesNotMatch(workflow, /secrets\./, "trusted publishing needs no stored token");
   ok(workflow.includes(`deno@${manifest.optionalDependencies.deno} task release`));
 });
+
+Deno.test("the workflows pin every action to a commit, and run the package's Deno", () => {
+  for (const { name } of Deno.readDirSync(new URL(".github/workflows/", root))) {
+    const workflow = Deno.readTextFileSync(new URL(`.github/workflows/${name}`, root));
+    for (const [, action] of workflow.matchAll(/uses: (\S+)/g)) {
+      match(action, /^\.\/|@[0-9a-f]{40}$/);
+    }
+    for (const [, version] of workflow.matchAll(/deno@(\S+)/g)) {
+      equal(version, manifest.optionalDependencies.deno);
+    }
+  }
+});
