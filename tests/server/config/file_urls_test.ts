@@ -6,8 +6,8 @@ const names = ["a", "a b", "a ", "a\tb", "é", "50%", "%41", "a?b", "a#b", "a,b"
 
 Deno.test("a path survives its URL", () => {
   for (const name of [...names, "a\\b", "c:", "c|"]) {
-    equal(pathOfUrl(urlOfPath(`/${name}`), "/work"), `/${name}`);
-    equal(pathOfUrl(urlOfPath(name), "/work"), `/work/${name}`);
+    equal(pathOfUrl(urlOfPath(`/${name}`), "/srv"), `/${name}`);
+    equal(pathOfUrl(urlOfPath(name), "/srv"), `/srv/${name}`);
   }
 });
 
@@ -32,9 +32,9 @@ Deno.test("on Node.js, a Windows path survives its URL, and its target opens it"
 
 Deno.test("a URL that was typed without escapes names the same directory as its text", () => {
   for (const path of ["/a b ", "/a\\b", "/c|/x", "/é", "/a\tb"]) {
-    equal(pathOfUrl(`file://${path}`, "/work"), path);
+    equal(pathOfUrl(`file://${path}`, "/srv"), path);
   }
-  equal(pathOfUrl("file:///a%2Fb//c/", "/work"), "/a/b/c");
+  equal(pathOfUrl("file:///a%2Fb//c/", "/srv"), "/a/b/c");
   equal(pathOfUrl("file:x", "/"), "/x");
-  throws(() => pathOfUrl("file:///50%", "/work"), URIError);
+  throws(() => pathOfUrl("file:///50%", "/srv"), URIError);
 });
