@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { Hono } from "npm:hono@5.0.9";
+import type { Hono } from "npm:hono@5.0.10";
 import { MemoryDisk } from "../support/storage/memory_disk.ts";
 import { withApp } from "../support/server/real_node.ts";
 

@@ -6,8 +6,8 @@
  *
  * @module
  */
-import { type Context, Hono } from "npm:hono@5.0.9";
-import type { Result, Router } from "npm:hono@5.0.9/router";
+import { type Context, Hono } from "npm:hono@5.0.10";
+import type { Result, Router } from "npm:hono@5.0.10/router";
 import type { Logger } from "../../../storage/env/mod.ts";
 import { splitUrl } from "../../formats/url.ts";
 import type { Connection } from "./exchange.ts";

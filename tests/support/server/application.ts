@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Hono } from "npm:hono@5.0.9";
+import type { Hono } from "npm:hono@5.0.10";
 import { buildApp } from "../../../server/app.ts";
 import type { AppContext, WorkerContext } from "../../../server/requests/context/context.ts";
 import type { Handler } from "../../../server/requests/exchange/page_access.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Hono } from "npm:hono@5.0.9";
+import type { Hono } from "npm:hono@5.0.10";
 import { appConfig } from "../../../server/requests/context/context.ts";
 import { Node } from "../../../server/node/lifecycle.ts";
 import { openScratch } from "../../../server/node/mod.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Hono } from "npm:hono@5.0.9";
+import type { Hono } from "npm:hono@5.0.10";
 import { type AppConfig, appConfig } from "../../../../server/requests/context/context.ts";
 import { PassedRequests } from "../../../../server/requests/forwarding/passed_requests.ts";
 import { Timeouts } from "../../../../server/requests/exchange/timeouts.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import type { Hono } from "npm:hono@5.0.9";
+import type { Hono } from "npm:hono@5.0.10";
 import { withApp } from "../../../../support/server/real_node.ts";
 import { MemoryDisk } from "../../../../support/storage/memory_disk.ts";
 
