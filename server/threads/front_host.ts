@@ -48,7 +48,7 @@ export interface FrontSetup {
 /** The part of the node by which a front lets requests in. */
 export interface NodeState {
   readonly given: readonly AccessToken[];
-  readonly made: AccessState["tokens"];
+  readonly made: AccessState["tokens"]["all"];
   readonly endedTokens: AccessState["endedTokens"];
   readonly cells: Commons["cells"];
   readonly uses: readonly QuotaUse[];
@@ -115,6 +115,7 @@ export class FrontHost implements FrontsView {
   #given: readonly AccessToken[];
   #told: Partial<NodeState> = {};
   #toldMap: unknown;
+  #toldTokens: unknown;
 
   constructor(config: FrontHostConfig) {
     const { cluster, closing, config: { tokens } } = config.server.context;
@@ -200,13 +201,15 @@ export class FrontHost implements FrontsView {
     const { server: { context: { cluster, closing }, quotas }, commons } = this.#config;
     const { tokens: made, endedTokens, isClosed } = cluster.access;
     const given = this.#given;
-    if (made !== this.#told.made || given !== this.#told.given) {
-      const ids = made.flatMap((token) => [token.tenant, ...bucketsOf(token).map(([id]) => id)]);
+    if (made !== this.#toldTokens || given !== this.#told.given) {
+      const ids = made.all.flatMap((
+        token,
+      ) => [token.tenant, ...bucketsOf(token).map(([id]) => id)]);
       commons.name(new Set(["", ...given.map(({ name }) => name), ...ids]));
     }
     const state: NodeState = {
       given,
-      made,
+      made: made === this.#toldTokens ? this.#told.made ?? [] : made.all,
       endedTokens,
       cells: commons.cells,
       uses: quotas.uses,
@@ -222,6 +225,7 @@ export class FrontHost implements FrontsView {
       .filter(([name, value]) => value !== this.#told[name as keyof NodeState]);
     const map = cluster.shardMap === this.#toldMap ? undefined : this.#map();
     this.#told = state;
+    this.#toldTokens = made;
     this.#toldMap = cluster.shardMap;
     if (news.length > 0) commons.changeCount++;
     else if (onlyNews && map === undefined) return;

@@ -216,7 +216,7 @@ Deno.test("Node.open() keeps the tokens of STATE in format 2", async () => {
   const folder = await readKept("token_ca9cb042.json.gz");
   equal(JSON.parse(atob(folder.files[`${group(1)}/STATE`])).format, 2);
   await using test = await open(folder);
-  const [{ id, digest, rights }] = test.node.cluster.access.tokens;
+  const [{ id, digest, rights }] = test.node.cluster.access.tokens.all;
   deepEqual([id, digest, rights], [token.id, token.digest, token.rights]);
 });
 

@@ -273,7 +273,7 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "fair use: a tenant gains by making tokens",
-    file: "sharding/cluster/state/access_state.ts",
+    file: "sharding/cluster/state/made_token.ts",
     find: "[[id, requestsPerSecond], ...makerRates]",
     replace: "[[id, requestsPerSecond]]",
     tests: ["tests/server/requests/access/rates_test.ts"],

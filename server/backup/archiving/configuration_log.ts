@@ -62,7 +62,7 @@ export class ConfigurationLog {
       settings: archivedSettings(settings),
       backupPolicy: state.backupPolicy,
       quotas,
-      tokens: tokens.map(({ usedAtMicros: _, ...token }) => token),
+      tokens: tokens.all.map(({ usedAtMicros: _, ...token }) => token),
       features: archivedFeatures,
       ...state.namingKey !== undefined && { namingKey: state.namingKey },
       ...state.retiredTokens && { retiredTokens: state.retiredTokens },

@@ -104,7 +104,7 @@ export class ConfigurationImport {
     await this.#import(archived);
     await this.#inheritNamingKey(archived);
     const { access, settings } = this.#node.config.machine.state;
-    const digests = new Set(access?.tokens.map(({ digest }) => digest));
+    const digests = new Set(access?.tokens.all.map(({ digest }) => digest));
     const sizes = new Map(access?.quotas.map(({ prefix, sizeBytesMax }) => [prefix, sizeBytesMax]));
     const values = new Map(Object.entries(settings));
     const local = "overridden on this cluster";
@@ -177,7 +177,7 @@ export class ConfigurationImport {
     const { config } = this.#node;
     if (clusterVersion(config) < 20) return undefined;
     const ownTimes = new Map(
-      config.machine.state.access?.tokens.map((
+      config.machine.state.access?.tokens.all.map((
         { id, limitedAtMicros = 0 },
       ) => [id, limitedAtMicros]),
     );

@@ -244,7 +244,7 @@ export class Authenticator {
   mayHave(name: string): boolean {
     const { isAccessBehind, access } = this.#context.cluster;
     return isAccessBehind || this.#givenNamed(name) !== undefined ||
-      access.tokens.some((token) => token.name === name);
+      access.tokens.named(name) !== undefined;
   }
 
   /** Returns the holder of the valid token of a name, without recording a use. */
@@ -261,7 +261,7 @@ export class Authenticator {
       (this.#access === undefined || !haveSameTerms(access, this.#access));
     this.#access = access;
     if (isChanged || nowMicros >= this.#nextEndMicros) {
-      this.#renewMade(access.tokens, nowMicros);
+      this.#renewMade(access.tokens.all, nowMicros);
       this.#renewExpired(timedSecrets(access), nowMicros / 1_000);
     }
     this.#isBehind = cluster.isAccessBehind;
@@ -333,7 +333,7 @@ export class Authenticator {
   }
 
   #named(name: string): Holder | undefined {
-    const made = this.#access?.tokens.find((token) => token.name === name);
+    const made = this.#access?.tokens.named(name);
     return this.#givenNamed(name) ?? (made && this.#made.get(made.digest));
   }
 
@@ -369,7 +369,7 @@ export class Authenticator {
 
   #findForRule(name: string): Holder {
     if (this.#isBehind) throw this.#behindError();
-    const made = this.#access?.tokens.find((token) => token.name === name);
+    const made = this.#access?.tokens.named(name);
     const caller = made && this.#made.get(made.digest);
     if (caller === undefined) {
       this.#noteRejection(
@@ -497,10 +497,9 @@ function haveSameTerms(left: KnownTokens, right: KnownTokens): boolean {
     endedTokens.filter(({ expired }) => expired !== undefined).length;
   return left.endedTokens?.at(-1)?.id === right.endedTokens?.at(-1)?.id &&
     expiredCount(left) === expiredCount(right) &&
-    left.tokens.length === right.tokens.length &&
-    left.tokens.every((token, place) =>
-      token.digest === right.tokens[place].digest &&
-      String(ratesOf(token)) === String(ratesOf(right.tokens[place]))
+    right.tokens.changesSince(left.tokens).every(({ before, after }) =>
+      before && after && before.digest === after.digest &&
+      String(ratesOf(before)) === String(ratesOf(after))
     );
 }
 

@@ -55,7 +55,9 @@ export class TokenUses {
   /** Never rejects. */
   async #tell(): Promise<void> {
     const { cluster, clock } = this.#context;
-    const news = cluster.access.tokens.filter((token) => this.lastOf(token) !== token.usedAtMicros);
+    const news = cluster.access.tokens.all.filter((token) =>
+      this.lastOf(token) !== token.usedAtMicros
+    );
     const hours = Map.groupBy(news, (token) => this.lastOf(token) ?? 0);
     this.#usedAt.clear();
     this.#timer = undefined;

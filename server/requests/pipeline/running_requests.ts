@@ -150,7 +150,7 @@ export class RunningRequests {
     if (token === undefined || callerId !== undefined) return filter;
     const { authenticator, context: { cluster } } = this.#host;
     const isId = authenticator.named(token)?.id === token ||
-      cluster.access.tokens.some(({ id }) => id === token);
+      cluster.access.tokens.get(token) !== undefined;
     return isId ? { ...filter, callerId: token } : filter;
   }
 

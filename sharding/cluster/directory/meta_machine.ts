@@ -44,6 +44,7 @@ import { asStorageError, StorageError } from "../../../storage/mod.ts";
 import type { AuditSeal } from "../state/access_state.ts";
 import { type DataFolder, groupDirectory, metaGroupId } from "./data_folder.ts";
 import { protocolOf } from "./identity.ts";
+import type { MadeToken } from "../state/made_token.ts";
 import type { AdminOutcome } from "../state/member.ts";
 import {
   applyMeta,
@@ -51,6 +52,7 @@ import {
   type MetaCommand,
   type MetaState,
 } from "../state/meta_state.ts";
+import { TokenTable } from "../state/token_table.ts";
 
 /** Dependencies of `MetaMachine`. */
 export interface MetaMachineConfig {
@@ -332,7 +334,13 @@ function parse(text: string, path: string, keys?: KeyRing): MetaFile {
   const found = crc32(`${String(index)} ${String(term)} ${JSON.stringify(state)}`);
   if (checksum !== found) throw corrupt(`checksum is ${String(checksum)}, want ${found}`);
   // The checksum is right, so this module wrote it, but perhaps before a field was added.
-  const whole = { ...emptyMetaState, ...state as MetaState };
+  const stored = state as MetaState & { access?: { tokens: readonly MadeToken[] } };
+  const { access } = stored;
+  const whole = {
+    ...emptyMetaState,
+    ...stored,
+    ...access && { access: { ...access, tokens: TokenTable.of(access.tokens) } },
+  };
   const file = { index: Number(index), term: Number(term), state: whole };
   const isOlder = isUnversioned || (protocolOf(format) ?? 0) < protocolVersionMin;
   return isOlder ? { ...file, isOlder } : file;

@@ -12,61 +12,9 @@
  *
  * @module
  */
+import { type EndedToken, type MadeToken, ratesOf, type TokenLimit } from "./made_token.ts";
 import { type Quota, type QuotaChange, type QuotaRefusal, withQuota } from "./quota_state.ts";
-
-/** Levels of rights, the lowest first. Each includes those before it. */
-export const rightLevels = ["read", "write", "admin"] as const;
-
-/** One of {@linkcode rightLevels}. */
-export type RightLevel = typeof rightLevels[number];
-
-/** A right on all keys that begin with a prefix, one character a byte. */
-export interface Right {
-  readonly prefix: string;
-  readonly can: RightLevel;
-}
-
-/** A token that was made at run time. */
-export interface MadeToken {
-  readonly id: string;
-  readonly name: string;
-  readonly rights: readonly Right[];
-  /** SHA-256 of the whole token, in hex. */
-  readonly digest: string;
-  /** The token before the last rotation. */
-  readonly old?: { readonly digest: string; readonly untilMicros: number };
-  /** The ids of its maker, of the maker of that, and so on. The last one is from flag or file. */
-  readonly makers: readonly string[];
-  /** The id of the token whose shares it uses: its own, unless a tenant has made it. */
-  readonly tenant: string;
-  readonly createdAtMicros: number;
-  /** Absent if it never expires. */
-  readonly expiresAtMicros?: number;
-  /** When a rotation last extended its expiry time. */
-  readonly renewedAtMicros?: number;
-  readonly requestsPerSecond?: number;
-  /** When `requestsPerSecond` was last set or removed in place. From protocol 20. */
-  readonly limitedAtMicros?: number;
-  /** The rates of its makers up to its tenant, by their ids. They bind it also once those are gone. */
-  readonly makerRates?: readonly (readonly [id: string, perSecond: number])[];
-  /** The beginning of the last hour in which it was used. */
-  readonly usedAtMicros?: number;
-}
-
-/** The rate limit of a token, and the time of its last change. */
-export type TokenLimit = Pick<MadeToken, "id" | "requestsPerSecond" | "limitedAtMicros">;
-
-/** A token that was revoked or has expired. */
-export interface EndedToken extends Pick<MadeToken, "id" | "name" | "makers"> {
-  /** Lets a node recognize a client that still uses an expired token. From protocol 20. */
-  readonly expired?: {
-    readonly digest: string;
-    /** They decide who may revoke it, which removes this record. */
-    readonly rights: readonly Right[];
-    readonly fromMicros: number;
-    readonly atMicros: number;
-  };
-}
+import { sizeOf, TokenTable } from "./token_table.ts";
 
 /** A seal of the audit of one member: its last one, or one that its trail has lost. */
 export interface AuditSeal {
@@ -83,11 +31,11 @@ export interface AuditSeal {
   readonly endedAtMicros?: number;
 }
 
-/** Plain data, stored and sent as JSON. */
+/** Stored and sent as JSON, in which the tokens are an array. */
 export interface AccessState {
   /** Set for good by the first token. No node answers without a token then. */
   readonly isClosed: boolean;
-  readonly tokens: readonly MadeToken[];
+  readonly tokens: TokenTable;
   /** The ids of the last revoked tokens. */
   readonly revokedIds?: readonly string[];
   /** The last revoked or expired tokens. Releases before 0.6.0 add none, so a command may depend only on `expired`. */
@@ -138,6 +86,7 @@ export interface AccessRefusal {
     | "name_taken"
     | "too_many_tokens"
     | "too_many_made"
+    | "tokens_too_large"
     | QuotaRefusal["code"]
     | "changing"
     | "unknown_token"
@@ -145,13 +94,23 @@ export interface AccessRefusal {
   readonly reason: string;
 }
 
-/** Limits of the state. */
-export const accessLimits = { tokenCount: 1_000, madeCount: 100 } as const;
+/** Limits of the state. `madeCount` is what one tenant may issue, and `sizeBytes` bounds `TokenTable.sizeBytes`. */
+export const accessLimits = { tokenCount: 50_000, madeCount: 100, sizeBytes: 16 << 20 } as const;
+
+/** Returns the number of tokens that a cluster version allows. As many revoked IDs are kept. */
+export function tokenCountMax(protocol = 0): number {
+  return protocol >= 20 ? accessLimits.tokenCount : 1_000;
+}
 
 const endedCountMax = 200;
 
 /** The state of a cluster that has never changed it. */
-export const emptyAccess: AccessState = { isClosed: false, tokens: [], quotas: [], seals: [] };
+export const emptyAccess: AccessState = {
+  isClosed: false,
+  tokens: TokenTable.empty,
+  quotas: [],
+  seals: [],
+};
 
 /** Tells whether a stored value has the form of a naming key. */
 export function isNamingKey(value: unknown): value is string {
@@ -185,18 +144,16 @@ export function withAccess(
     default: {
       const { revokedIds = [] } = state;
       if (change.step === "create" && revokedIds.includes(change.token.id)) return state;
-      const living = state.tokens.filter((token) => (token.expiresAtMicros ?? Infinity) > atMicros);
-      const tokens = changedTokens(living, change, atMicros);
+      const living = state.tokens.without(state.tokens.expiredBy(atMicros).map(({ id }) => id));
+      const tokens = changedTokens(living, change, { atMicros, protocol });
       if ("code" in tokens) return tokens;
-      const gone = change.step === "revoke"
-        ? living.filter((token) => !tokens.includes(token))
-        : [];
+      const gone = change.step === "revoke" ? tokens.changesSince(living) : [];
       const next: AccessState = {
         ...withTokens(state, tokens, protocol >= 20 ? atMicros : undefined),
-        revokedIds: [...revokedIds, ...gone.map(({ id }) => id)].slice(-accessLimits.tokenCount),
-        isClosed: state.isClosed || tokens.length > 0,
+        revokedIds: withRevokedIds(revokedIds, gone, protocol),
+        isClosed: state.isClosed || tokens.size > 0,
       };
-      return change.step === "revoke" ? withExpiredRevoked(next, change) : next;
+      return change.step === "revoke" ? withExpiredRevoked(next, change, protocol) : next;
     }
   }
 }
@@ -210,8 +167,17 @@ function isRevokedBy(
   return token.id === id || (withMade && token.makers.includes(id));
 }
 
+function withRevokedIds(
+  ids: readonly string[],
+  gone: readonly Pick<MadeToken, "id">[],
+  protocol: number,
+): readonly string[] {
+  if (gone.length === 0) return ids;
+  return ids.concat(gone.map(({ id }) => id)).slice(-tokenCountMax(protocol));
+}
+
 /** Forgets the secrets of the expired tokens that a revocation covers. Before protocol 20 none is recorded. */
-function withExpiredRevoked(state: AccessState, change: Revocation): AccessState {
+function withExpiredRevoked(state: AccessState, change: Revocation, protocol: number): AccessState {
   const { endedTokens = [], revokedIds = [] } = state;
   const gone = endedTokens.filter((token) => token.expired && isRevokedBy(token, change));
   if (gone.length === 0) return state;
@@ -220,7 +186,7 @@ function withExpiredRevoked(state: AccessState, change: Revocation): AccessState
     endedTokens: endedTokens.map((token) =>
       gone.includes(token) ? { id: token.id, name: token.name, makers: token.makers } : token
     ),
-    revokedIds: [...revokedIds, ...gone.map(({ id }) => id)].slice(-accessLimits.tokenCount),
+    revokedIds: withRevokedIds(revokedIds, gone, protocol),
   };
 }
 
@@ -231,11 +197,11 @@ function withExpiredRevoked(state: AccessState, change: Revocation): AccessState
  */
 export function withTokens(
   state: AccessState,
-  tokens: readonly MadeToken[],
+  tokens: TokenTable,
   nowMicros = -Infinity,
 ): AccessState {
-  const ids = new Set(tokens.map(({ id }) => id));
-  const ended = state.tokens.filter(({ id }) => !ids.has(id))
+  const ended = tokens.changesSince(state.tokens)
+    .flatMap(({ before, after }) => before && !after ? [before] : [])
     .map((token): EndedToken => {
       const { id, name, makers, digest, rights, expiresAtMicros: atMicros = Infinity } = token;
       const fromMicros = token.renewedAtMicros ?? token.createdAtMicros;
@@ -252,24 +218,26 @@ export function withTokens(
 }
 
 function changedTokens(
-  tokens: readonly MadeToken[],
+  tokens: TokenTable,
   change: Exclude<AccessChange, { step: "quota" | "seal" }>,
-  atMicros: number,
-): readonly MadeToken[] | AccessRefusal {
-  if (change.step === "create") return withToken(tokens, change.token);
+  { atMicros, protocol }: { readonly atMicros: number; readonly protocol: number },
+): TokenTable | AccessRefusal {
+  if (change.step === "create") return withToken(tokens, change.token, protocol);
   if (change.step === "use") {
-    const ids = new Set(change.ids);
-    return tokens.map((token) =>
-      ids.has(token.id)
-        ? { ...token, usedAtMicros: Math.max(token.usedAtMicros ?? 0, change.atMicros) }
-        : token
-    );
+    return change.ids.reduce((table, id) => {
+      const token = table.get(id);
+      if (token === undefined || (token.usedAtMicros ?? -1) >= change.atMicros) return table;
+      return table.with({ ...token, usedAtMicros: change.atMicros });
+    }, tokens);
   }
-  if (change.step === "revoke") return tokens.filter((token) => !isRevokedBy(token, change));
-  const known = tokens.find(({ id }) => id === change.id);
+  if (change.step === "revoke") {
+    const descendants = change.withMade ? tokens.descendantsOf(change.id) : [];
+    return tokens.without([change.id, ...descendants.map(({ id }) => id)]);
+  }
+  const known = tokens.get(change.id);
   if (known === undefined) return { code: "unknown_token", reason: "There is no such token" };
   if (change.step === "rotate" && known.digest === change.digest) return tokens;
-  if (change.by !== undefined && !tokens.some(({ id }) => id === change.by)) return makerGone;
+  if (change.by !== undefined && !tokens.get(change.by)) return makerGone;
   if (change.step === "limit") {
     // The previous change may come from a cluster whose clock is ahead.
     const limitedAtMicros = Math.max(atMicros, (known.limitedAtMicros ?? 0) + 1);
@@ -288,23 +256,22 @@ function changedTokens(
     digest: change.digest,
     old: change.keepOldMicros > 0 ? old : undefined,
   };
-  return tokens.map((token) => token === known ? rotated : token);
+  return tokens.with(rotated);
 }
 
 /** Gives a token a rate limit, which also binds its descendants within its tenant. A later limit stays. */
 export function withLimit(
-  tokens: readonly MadeToken[],
+  tokens: TokenTable,
   { id, requestsPerSecond, limitedAtMicros = 0 }: TokenLimit,
-): readonly MadeToken[] {
-  const known = tokens.find((token) => token.id === id);
+): TokenTable {
+  const known = tokens.get(id);
   if (known === undefined || (known.limitedAtMicros ?? 0) > limitedAtMicros) return tokens;
-  return tokens.map((token) => {
-    if (token === known) return { ...token, requestsPerSecond, limitedAtMicros };
-    if (token.tenant !== known.tenant || !token.makers.includes(id)) return token;
+  const bound = tokens.sharingWith(known.tenant).filter(({ makers }) => makers.includes(id));
+  return bound.reduce((table, token) => {
     const makerRates = (token.makerRates ?? []).filter(([maker]) => maker !== id);
     if (requestsPerSecond !== undefined) makerRates.push([id, requestsPerSecond]);
-    return { ...token, makerRates: makerRates.length === 0 ? undefined : makerRates };
-  });
+    return table.with({ ...token, makerRates: makerRates.length === 0 ? undefined : makerRates });
+  }, tokens.with({ ...known, requestsPerSecond, limitedAtMicros }));
 }
 
 const makerGone: AccessRefusal = {
@@ -313,39 +280,44 @@ const makerGone: AccessRefusal = {
 };
 
 function withToken(
-  tokens: readonly MadeToken[],
+  tokens: TokenTable,
   token: MadeToken,
-): readonly MadeToken[] | AccessRefusal {
-  const { name, makers, tenant } = token;
-  if (tokens.some(({ id }) => id === token.id)) return tokens;
-  if (makers.length > 1 && !tokens.some(({ id }) => id === makers[0])) return makerGone;
-  if (tokens.some((other) => other.name === name)) {
+  protocol: number,
+): TokenTable | AccessRefusal {
+  const { id, name, makers, tenant } = token;
+  if (tokens.get(id)) return tokens;
+  if (makers.length > 1 && !tokens.get(makers[0])) return makerGone;
+  if (tokens.named(name)) {
     return { code: "name_taken", reason: `A token named ${name} already exists` };
   }
-  if (tokens.length >= accessLimits.tokenCount) {
-    return { code: "too_many_tokens", reason: `The limit of ${tokens.length} tokens is reached` };
-  }
-  // A tenant is one maker: else its tokens would make more of them.
-  const made = tokens.filter((other) =>
-    tenant === token.id
-      ? other.makers[0] === makers[0]
-      : other.tenant === tenant && other.id !== tenant
-  );
-  if (made.length >= accessLimits.madeCount) {
-    return {
-      code: "too_many_made",
-      reason: `The issuer has reached its limit of ${made.length} tokens`,
-    };
-  }
-  const maker = tenant === token.id ? undefined : tokens.find(({ id }) => id === makers[0]);
+  const refusal = limitRefusal(tokens, token, protocol);
+  if (refusal !== undefined) return refusal;
+  const maker = tenant === id ? undefined : tokens.get(makers[0]);
   const makerRates = maker === undefined ? [] : ratesOf(maker);
-  return [...tokens, makerRates.length === 0 ? token : { ...token, makerRates }];
+  return tokens.with(makerRates.length === 0 ? token : { ...token, makerRates });
 }
 
-/** Returns all rates that bind a token, with the id of the token that has each. */
-export function ratesOf(token: MadeToken): NonNullable<MadeToken["makerRates"]> {
-  const { id, requestsPerSecond, makerRates = [] } = token;
-  return requestsPerSecond === undefined ? makerRates : [[id, requestsPerSecond], ...makerRates];
+function limitRefusal(
+  tokens: TokenTable,
+  token: MadeToken,
+  protocol: number,
+): AccessRefusal | undefined {
+  const { id, makers: [maker], tenant } = token;
+  if (tokens.size >= tokenCountMax(protocol)) {
+    return { code: "too_many_tokens", reason: `The limit of ${tokens.size} tokens is reached` };
+  }
+  if (protocol >= 20 && tokens.sizeBytes + sizeOf(token) > accessLimits.sizeBytes) {
+    const reason = "The permissions of all tokens have reached their limit of " +
+      `${accessLimits.sizeBytes} bytes`;
+    return { code: "tokens_too_large", reason };
+  }
+  if (tenant === id && protocol >= 20) return undefined;
+  // A tenant is one maker: else its tokens would make more of them.
+  const { length } = tenant === id
+    ? tokens.descendantsOf(maker).filter(({ makers }) => makers[0] === maker)
+    : tokens.sharingWith(tenant);
+  if (length < accessLimits.madeCount) return undefined;
+  return { code: "too_many_made", reason: `The issuer has reached its limit of ${length} tokens` };
 }
 
 /** Seals that are broken, or of members that are gone, stay for 30 days. */

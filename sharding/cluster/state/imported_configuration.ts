@@ -6,17 +6,11 @@
  *
  * @module
  */
-import {
-  accessLimits,
-  type AccessState,
-  type MadeToken,
-  type TokenLimit,
-  withLimit,
-  withTokens,
-} from "./access_state.ts";
-import type { Quota } from "./quota_state.ts";
+import { type AccessState, tokenCountMax, withLimit, withTokens } from "./access_state.ts";
+import type { MadeToken, TokenLimit } from "./made_token.ts";
 import type { PolicyHandover } from "./archive_state.ts";
 import { type ClusterSettings, clusterSettingsDefault } from "./member.ts";
+import type { Quota } from "./quota_state.ts";
 import type { RetiredToken } from "./retired_tokens.ts";
 
 /** The part of the meta state that is archived. */
@@ -68,27 +62,30 @@ interface MergedState {
 }
 
 /** Applies an import. A repeated or outdated one changes nothing. */
-export function withImport(state: MergedState, change: ConfigurationImport): MergedState {
+export function withImport(
+  state: MergedState,
+  change: ConfigurationImport,
+  protocol?: number,
+): MergedState {
   const { access, imported } = state;
   const { version, tokenVersion, settings, quotas, removedIds } = change;
   if (version < imported.version || tokenVersion < imported.tokenVersion) return state;
   const revoked = new Set([...access.revokedIds ?? [], ...removedIds]);
-  const tokens = access.tokens.filter(({ id }) => !removedIds.includes(id));
+  let tokens = access.tokens.without(removedIds);
   const digests = { ...imported.digests };
   for (const id of removedIds) delete digests[id];
   for (const token of change.tokens) {
-    const index = tokens.findIndex(({ id }) => id === token.id);
+    const known = tokens.get(token.id);
     const isMissing = !(token.id in digests) || hasOnlyExpired(access, token, digests[token.id]);
-    const isNew = isMissing && !revoked.has(token.id) &&
-      !tokens.some(({ name }) => name === token.name);
-    if (isNew) tokens.push(token);
-    else if (index >= 0 && tokens[index].digest === digests[token.id]) tokens[index] = token;
+    const isNew = isMissing && !revoked.has(token.id) && !tokens.named(token.name);
+    if (isNew || (known && known.digest === digests[token.id])) tokens = tokens.with(token);
     digests[token.id] = token.digest;
   }
   // A rotation has replaced the whole token, and a new descendant does not know of a local limit.
-  const limits = change.limits === undefined
-    ? []
-    : [...access.tokens.filter((token) => token.limitedAtMicros !== undefined), ...change.limits];
+  const ownLimits = [...new Set(change.tokens.flatMap(({ id, makers }) => [id, ...makers]))]
+    .flatMap((id) => access.tokens.get(id) ?? [])
+    .filter(({ limitedAtMicros }) => limitedAtMicros !== undefined);
+  const limits = change.limits === undefined ? [] : [...ownLimits, ...change.limits];
   const sizes = merged(
     [access.quotas, imported.quotas, quotas]
       .map((list) => new Map(list.map(({ prefix, sizeBytesMax }) => [prefix, sizeBytesMax]))),
@@ -100,8 +97,8 @@ export function withImport(state: MergedState, change: ConfigurationImport): Mer
     settings: { ...nothingImported.settings, ...Object.fromEntries(values) },
     access: {
       ...withTokens(access, limits.reduce(withLimit, tokens)),
-      isClosed: access.isClosed || tokens.length > 0,
-      revokedIds: [...revoked].slice(-accessLimits.tokenCount),
+      isClosed: access.isClosed || tokens.size > 0,
+      revokedIds: [...revoked].slice(-tokenCountMax(protocol)),
       quotas: sizes.map(([prefix, sizeBytesMax]) => ({ prefix, sizeBytesMax })),
     },
     imported: { version, tokenVersion, settings, quotas, digests },

@@ -77,6 +77,7 @@ import { replayOf, roleOf, type RoleState } from "./cluster_role.ts";
 import { type RoleCommand, transition } from "./role_transitions.ts";
 import type { RetryScope } from "./retry_scope.ts";
 import { changeRecordOf, withSettingsChange } from "./settings_change.ts";
+import { TokenTable } from "./token_table.ts";
 
 /** The access token with which a link calls its peer (`server/links/link_tokens.ts`). */
 export interface LinkToken {
@@ -86,7 +87,7 @@ export interface LinkToken {
   readonly token: string;
 }
 
-/** The replicated state. Plain data, stored and sent as JSON. */
+/** The replicated state, stored and sent as JSON. Plain data, except for the table of tokens. */
 export interface MetaState extends RoleState, RootTokenState {
   /** Empty until the cluster is created. */
   readonly clusterId: string;
@@ -323,7 +324,12 @@ export function restoredMetaState(
     tokens: [],
   },
 ): MetaState {
-  const access = { ...emptyAccess, quotas, tokens, isClosed: tokens.length > 0 };
+  const access = {
+    ...emptyAccess,
+    quotas,
+    tokens: TokenTable.of(tokens),
+    isClosed: tokens.length > 0,
+  };
   const state: MetaState = {
     ...emptyMetaState,
     isRestored: true,
@@ -547,7 +553,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       const known = { settings, access, imported: before };
       const { imported, ...merged } = command.configuration === undefined
         ? known
-        : withImport(known, command.configuration);
+        : withImport(known, command.configuration, state.finalizedProtocol);
       return done({
         ...state,
         ...merged,

@@ -227,7 +227,7 @@ function rejoin(
   const { switchover, settings, access: { quotas, tokens } = emptyAccess } = state;
   if (id <= (state.demotionId ?? 0)) return { set: {} };
   if (switchover?.id !== id || roleOf(state).role !== "demoted") return aborted;
-  const digests = Object.fromEntries(tokens.map((token) => [token.id, token.digest]));
+  const digests = Object.fromEntries(tokens.all.map((token) => [token.id, token.digest]));
   const standby: StandbyState = {
     ...{ from, past: timeline, delayMs: 0, isEnding: false },
     demotion: { ...switchover, phase: "done", successorTimeline: timeline, version },

@@ -1,5 +1,5 @@
 /** Tokens and configurations for tests of archives. @module */
-import type { MadeToken } from "../../../sharding/cluster/state/access_state.ts";
+import type { MadeToken } from "../../../sharding/cluster/state/made_token.ts";
 import type { Configuration } from "../../../sharding/cluster/state/imported_configuration.ts";
 
 /** Returns a token whose name is one hex digit. */
@@ -15,6 +15,6 @@ export function configurationOf(size: number, ...tokens: MadeToken[]): Configura
   return { settings: { autoReplaceAfterMs: 0, splitSizeBytes: size }, quotas, tokens };
 }
 
-export function digestsOf({ tokens }: Pick<Configuration, "tokens">): string[] {
-  return tokens.map(({ digest }) => digest).sort();
+export function digestsOf({ tokens }: { readonly tokens: Iterable<MadeToken> }): string[] {
+  return [...tokens].map(({ digest }) => digest).sort();
 }

@@ -38,7 +38,7 @@ test("an answered change of a rate limit counts on all connected nodes at once",
   await cluster.sleep(3_000);
   cluster.world.network.weather.delayMs = 20;
   const limits = () =>
-    cluster.members.map(({ node }) => node?.cluster.access.tokens[0].requestsPerSecond);
+    cluster.members.map(({ node }) => node?.cluster.access.tokens.all[0].requestsPerSecond);
   const asked = { token: root, path: `${tokensPath}/${body.id}/limit` };
   await cluster.ask(second, { ...asked, method: "PUT", json: { requestsPerSecond: 1 } });
   deepEqual(limits(), [1, 1, 1]);
@@ -90,7 +90,7 @@ const rarer: readonly Parameters<typeof test>[] = [
     await cluster.create(asked, "first");
     cluster.world.network.weather.delayMs = 5;
     const creating = cluster.create(asked, "a");
-    await cluster.until(() => leader.node?.cluster.access.tokens.length === 2, 1);
+    await cluster.until(() => leader.node?.cluster.access.tokens.size === 2, 1);
     leader.kill();
     const { status, body } = await creating;
     deepEqual([status, (await cluster.ask(asked, body)).status], [200, 200]);

@@ -19,6 +19,7 @@ import {
   prefixRange,
   type Right,
   rightLevels,
+  tokenCountMax,
 } from "../../../node/mod.ts";
 import { type Authenticator, madePrefix } from "../../../requests/access/authenticator.ts";
 import { type Caller, tokenEnded } from "../../../requests/access/caller.ts";
@@ -174,7 +175,7 @@ export function tokenRoutes(authenticator: Authenticator) {
       handle(exchange) {
         const { caller: { id, tenant, rights, made }, context: { cluster } } = exchange;
         if (made !== undefined) {
-          const current = cluster.access.tokens.find((token) => token.id === id) ?? made;
+          const current = cluster.access.tokens.get(id) ?? made;
           return unstored(exchange.answerObject(madeObject(current, cluster.nowMicros())));
         }
         return unstored(exchange.answerObject({
@@ -345,7 +346,7 @@ async function create(
   const createdAtMicros = Math.floor(cluster.nowMicros());
   // Makers that are gone can revoke nothing, and a line of them would have no end.
   const earlier = (caller.made?.makers ?? []).filter((maker, place, { length }) =>
-    place === length - 1 || cluster.access.tokens.some((token) => token.id === maker)
+    place === length - 1 || cluster.access.tokens.get(maker) !== undefined
   );
   const token: MadeToken = {
     id,
@@ -475,7 +476,9 @@ async function tokensOf(exchange: MainExchange): Promise<readonly MadeToken[]> {
   // This node may have learnt of it just now.
   if (exchange.caller.isEnded === true) throw tokenEnded();
   const nowMicros = cluster.nowMicros();
-  return cluster.access.tokens.filter((token) => (token.expiresAtMicros ?? Infinity) > nowMicros);
+  return cluster.access.tokens.all.filter((token) =>
+    (token.expiresAtMicros ?? Infinity) > nowMicros
+  );
 }
 
 type Revocable = Pick<MadeToken, "id" | "rights">;
@@ -486,7 +489,7 @@ function expiredTokensOf({ context: { cluster } }: MainExchange): Revocable[] {
   const nowMicros = cluster.nowMicros();
   return [
     ...endedTokens.flatMap(({ id, expired }) => expired ? [{ id, rights: expired.rights }] : []),
-    ...tokens.filter((token) => (token.expiresAtMicros ?? Infinity) <= nowMicros),
+    ...tokens.expiredBy(nowMicros),
   ];
 }
 
@@ -500,7 +503,7 @@ function endedTokensOf(
   );
   const { tokens, endedTokens = [] } = cluster.access;
   const nowMicros = cluster.nowMicros();
-  const expired = tokens.filter((token) => (token.expiresAtMicros ?? Infinity) <= nowMicros);
+  const expired = tokens.expiredBy(nowMicros);
   return [...endedTokens, ...expired]
     .filter(({ id, makers }) =>
       caller.rights.isAll || makers.includes(caller.id) || revocable.has(id)
@@ -532,11 +535,14 @@ async function run({ context, deadlineMs }: MainExchange, change: AccessChange):
   const { code: reason } = outcome;
   const message = `Operation refused: ${outcome.reason}`;
   switch (reason) {
-    case "too_many_tokens":
-      throw new RequestError("invalid_request", message, {
-        reason,
-        limit: accessLimits.tokenCount,
-      });
+    case "too_many_tokens": {
+      // Only the limit of an unfinalized upgrade is this low.
+      const isUpgrading = context.cluster.access.tokens.size <= tokenCountMax();
+      const limit = isUpgrading ? tokenCountMax() : accessLimits.tokenCount;
+      throw new RequestError("invalid_request", message, { reason, limit });
+    }
+    case "tokens_too_large":
+      throw new RequestError("invalid_request", message, { reason, limit: accessLimits.sizeBytes });
     case "too_many_made":
       throw new RequestError("invalid_request", message, { reason, limit: accessLimits.madeCount });
     case "unknown_token":

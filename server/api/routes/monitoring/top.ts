@@ -159,7 +159,7 @@ export function topRoutes(server: RequestServer) {
       const addresses = byAddress([...reports.values()].flatMap(addressRowsOf));
       return exchange.answerObject({
         tokens: ranked(tokens).map(([id, totals]) => {
-          const made = context.cluster.access.tokens.find((token) => token.id === rowName(id)[0]);
+          const made = context.cluster.access.tokens.get(rowName(id)[0]);
           return {
             ...tokenObject(id),
             ...totalsObject(totals, wholeCost),

@@ -5,13 +5,14 @@ import { emptyAccess } from "../../../../sharding/cluster/state/access_state.ts"
 import { listConfigurations, listRevocations } from "../../../../storage/mod.ts";
 import { TestStore } from "../archive_fixture.ts";
 import { tokenOf } from "../configuration_fixture.ts";
+import { TokenTable } from "../../../../sharding/cluster/state/token_table.ts";
 
 const settings = { autoReplaceAfterMs: 0 };
 
 Deno.test("ConfigurationLog does not count the use of a token as a change", () => {
   const log = new ConfigurationLog();
   for (const usedAtMicros of [1, 2]) {
-    const tokens = [{ ...tokenOf("a"), usedAtMicros }];
+    const tokens = TokenTable.of([{ ...tokenOf("a"), usedAtMicros }]);
     log.observe({ settings, access: { ...emptyAccess, tokens } }, usedAtMicros);
   }
   equal(log.version, 1);

@@ -24,7 +24,7 @@ async function assertRevokes(
 ): Promise<void> {
   const token = tokenOf("a");
   const hasTokens = (count: number) => () =>
-    west.insist(({ cluster }) => Promise.resolve(cluster.access.tokens.length === count));
+    west.insist(({ cluster }) => Promise.resolve(cluster.access.tokens.size === count));
   const create = { kind: "access", change: { step: "create", token } } as const;
   await east.insist(({ cluster }, given) => cluster.run(create, given));
   await sites.until(hasTokens(1));

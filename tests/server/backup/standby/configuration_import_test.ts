@@ -68,7 +68,7 @@ Deno.test("a standby takes tokens, revocations, quotas and settings, and its pro
   await using primary = await openPrimary();
   const standby = await openOther(primary, { delayMs: 0 });
   const delayed = await openOther(primary, { delayMs: 20_000 });
-  await primary.until(() => delayed.node.cluster.access.tokens.length === 3, 120_000);
+  await primary.until(() => delayed.node.cluster.access.tokens.size === 3, 120_000);
   await change(primary, revoke("a"));
   await primary.run(4_000);
   for (const { node } of [standby, delayed]) {
@@ -277,7 +277,7 @@ Deno.test("a standby and a restore take the latest rate limit of a token", async
     { step: "limit", id: tokenOf(name).id, requestsPerSecond }
   );
   const limitsOf = ({ node }: SimMember) =>
-    node.cluster.access.tokens.map(({ requestsPerSecond }) => requestsPerSecond);
+    node.cluster.access.tokens.all.map(({ requestsPerSecond }) => requestsPerSecond);
   const before = primary.state().position;
   const standby = await openOther(primary, { delayMs: 0 });
   await primary.until(() => limitsOf(standby).length === 3, 120_000);

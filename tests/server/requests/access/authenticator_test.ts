@@ -84,7 +84,7 @@ const ends: Readonly<Record<string, (h: Harness) => unknown>> = {
   "its revocation": (h) => change(h.cluster, { step: "revoke", id: "a", withMade: false }),
   "its expiry": (h) => h.clock.advance(11_000),
   "the end of keepOld": async (h) => {
-    const { id, digest: from } = h.cluster.access.tokens[0];
+    const { id, digest: from } = h.cluster.access.tokens.all[0];
     await change(h.cluster, { step: "rotate", id, from, digest: "new", keepOldMicros: 1e6 });
     h.clock.advance(2_000);
   },
@@ -163,7 +163,7 @@ Deno.test("uses of tokens are told together and once an hour, and an idle node t
   await toldAfter([tokens[0]]);
   h.cluster.failure = undefined;
   equal(await toldAfter([tokens[0]]), 1);
-  const [a = 0, b = 0] = h.cluster.access.tokens.map(({ usedAtMicros }) => usedAtMicros);
+  const [a = 0, b = 0] = h.cluster.access.tokens.all.map(({ usedAtMicros }) => usedAtMicros);
   deepEqual([a - b, a % (hourMs * 1_000)], [hourMs * 1_000, 0]);
 });
 

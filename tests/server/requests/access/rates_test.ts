@@ -37,7 +37,7 @@ Deno.test("Rates lets the operations of one second through, and more as time pas
   equal((await problem(refused, 429, "overloaded")).limit, 7);
   equal(await drain(h, await token(h, "free", {})), Infinity);
   // Neither that token nor a new secret has filled the bucket.
-  const { digest: from } = h.cluster.access.tokens[0];
+  const { digest: from } = h.cluster.access.tokens.all[0];
   const change = {
     step: "rotate",
     id: "slow",
@@ -169,7 +169,7 @@ Deno.test("Rates counts the items that a take or a redrive moves, not its limit"
 Deno.test("Rates keeps a token's debt while it forgets the full buckets of others", async () => {
   const h = harness(config);
   await token(h, "slow", { requestsPerSecond: 1 });
-  const [slow] = h.cluster.access.tokens;
+  const [slow] = h.cluster.access.tokens.all;
   let nowMs = 0;
   const rates = new Rates({ monotonicMs: () => nowMs });
   rates.charge(slow, 100);

@@ -65,7 +65,7 @@ export class ServedCluster {
     await grant(cluster.member(), { name }, rights);
     await cluster.until(() =>
       cluster.members.values().every(({ node }) =>
-        node.cluster.access.tokens.some(({ id }) => id === name)
+        node.cluster.access.tokens.all.some(({ id }) => id === name)
       )
     );
   }

@@ -103,7 +103,7 @@ Deno.test("A restarted thread recognizes an expired token that has left the list
       ...emptyAccess,
       ...withAccess(h.cluster.access, change, nowMicros, [], protocol),
     };
-    deepEqual(access.tokens, []);
+    deepEqual(access.tokens.all, []);
     const cluster = { ...context.cluster, access, onAccess() {}, nowMicros: () => nowMicros };
     const worker = new Authenticator({ ...context, cluster });
     for (const [header, name] of [[`Bearer ${token}`, undefined], [null, "shop"]] as const) {

@@ -6,9 +6,9 @@ import {
   type AccessChange,
   type AccessState,
   emptyAccess,
-  type MadeToken,
   withAccess,
 } from "../../../../sharding/cluster/state/access_state.ts";
+import type { MadeToken } from "../../../../sharding/cluster/state/made_token.ts";
 
 function create(id: string, given: Partial<MadeToken> = {}): AccessChange {
   const base = { id, name: id, rights: [], digest: `${id}0`, makers: ["root"], tenant: id };
@@ -33,7 +33,7 @@ function outcomeOf(...changes: readonly AccessChange[]): string[] {
   equal(state.isClosed, true);
   return [
     ...codes,
-    ...state.tokens.flatMap(({ digest, old }) => [digest, old?.digest ?? []].flat()),
+    ...state.tokens.all.flatMap(({ digest, old }) => [digest, old?.digest ?? []].flat()),
   ];
 }
 

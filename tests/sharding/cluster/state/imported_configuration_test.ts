@@ -2,9 +2,9 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import {
   type AccessChange,
   emptyAccess,
-  type MadeToken,
   withAccess,
 } from "../../../../sharding/cluster/state/access_state.ts";
+import type { MadeToken } from "../../../../sharding/cluster/state/made_token.ts";
 import {
   type ConfigurationImport,
   nothingImported,
@@ -15,6 +15,7 @@ import {
   digestsOf,
   tokenOf,
 } from "../../../server/backup/configuration_fixture.ts";
+import { TokenTable } from "../../../../sharding/cluster/state/token_table.ts";
 
 const empty = {
   settings: nothingImported.settings,
@@ -49,7 +50,11 @@ Deno.test("withImport() keeps what was changed on the standby", () => {
     name: "c",
   });
   const state = withImport(
-    { settings, access: { ...emptyAccess, ...local }, imported },
+    {
+      settings,
+      access: { ...emptyAccess, ...local, tokens: TokenTable.of(local.tokens) },
+      imported,
+    },
     importOf(2, tokenOf("a", "a2"), tokenOf("b", "b2"), tokenOf("c")),
   );
   deepEqual([state.settings, state.access.quotas], [settings, local.quotas]);

@@ -6,6 +6,8 @@ import { hash } from "node:crypto";
 import { ShardError } from "../../../../../server/node/mod.ts";
 import { grant } from "../../../requests/access/made_tokens.ts";
 import { harness, problem } from "../../../../support/server/harness.ts";
+import type { MadeToken } from "../../../../../sharding/cluster/state/made_token.ts";
+import { TokenTable } from "../../../../../sharding/cluster/state/token_table.ts";
 
 const path = "/v1/admin/tokens";
 const root = "root-secret";
@@ -48,7 +50,7 @@ Deno.test("a token is shown once, works at once, and only its digest is kept", a
   const { id, token, expiresAt, ...rest } = await response.json();
   deepEqual(rest, {});
   match(token, new RegExp(`^ank_${id}_[0-9a-f]{64}$`));
-  equal(h.cluster.access.tokens[0].digest, hash("sha256", token));
+  equal(h.cluster.access.tokens.all[0].digest, hash("sha256", token));
   ok(!JSON.stringify(h.cluster.commands).includes(token.slice(-64)));
   equal((await h.done(root, "GET", path)).tokens[0].lastUsedAt, null);
   const own = await h.done(token, "GET", "/v1/token");
@@ -141,19 +143,25 @@ Deno.test("a new permission ends at a separator, unless it asks for a partial na
   deepEqual(stored.rights, [partial]);
 });
 
-Deno.test("too many tokens of one maker, or in all, are refused with the limit", async () => {
+Deno.test("too many tokens of one tenant, or in all, are refused with the limit", async () => {
   const h = closed();
-  const limit = async () => {
-    const answer = await h.call(root, "POST", path, { name: "more", rights: readsA });
-    return (await problem(answer, 400, "invalid_request")).limit;
-  };
-  await grant(h.cluster, { name: "t" }, { "": "read" });
+  const { token: tenant } = await h.make(root, "tenant", [{ prefix: "a/", can: "admin" }]);
   const [first] = h.cluster.access.tokens;
-  for (const length of [100, 1_000]) {
-    const tokens = Array.from({ length }, (_, n) => ({ ...first, id: `${n}`, name: `${n}` }));
-    h.cluster.access = { ...h.cluster.access, tokens };
-    equal(await limit(), length);
-  }
+  const refusalAt = async (caller: string, length: number, given: Partial<MadeToken>) => {
+    const others = Array.from(
+      { length },
+      (_, n) => ({ ...first, id: `${n}`, name: `${n}`, digest: `${n}`, ...given }),
+    );
+    h.cluster.access = { ...h.cluster.access, tokens: TokenTable.of([first, ...others]) };
+    const answer = await h.call(caller, "POST", path, { name: "more", rights: readsA });
+    const { reason, limit } = await problem(answer, 400, "invalid_request");
+    return [reason, limit];
+  };
+  deepEqual(await refusalAt(tenant, 100, {}), ["too_many_made", 100]);
+  await h.make(root, "of-root", readsA);
+  deepEqual(await refusalAt(root, 49_999, {}), ["too_many_tokens", 50_000]);
+  const rights = Array(32).fill({ prefix: "p".repeat(256), can: "read" });
+  deepEqual(await refusalAt(root, 1_700, { rights }), ["tokens_too_large", 16 << 20]);
 });
 
 // Guarantee: SEC-1
@@ -282,7 +290,7 @@ Deno.test("a revocation must cascade or keep the descendants, also of an issuer 
   await problem(await h.call(root, "DELETE", `${path}/${line[0].id}`), 409, "refused");
   await problem(await h.call(root, "DELETE", `${path}/${line[1].id}`), 404, "not_found");
   const last = await h.make(line[2].token, "t3", readsA);
-  deepEqual(h.cluster.access.tokens.at(-1)?.makers, [line[2].id, line[0].id, "root"]);
+  deepEqual(h.cluster.access.tokens.all.at(-1)?.makers, [line[2].id, line[0].id, "root"]);
   const { revoked } = await h.done(root, "DELETE", `${path}/${line[0].id}?made=true`);
   deepEqual(revoked, [line[0].id, line[2].id, last.id]);
   deepEqual(await h.names(root), ["other"]);

@@ -1,0 +1,73 @@
+/**
+ * An API-issued token, as the meta group stores it.
+ *
+ * @module
+ */
+
+/** Levels of rights, the lowest first. Each includes those before it. */
+export const rightLevels = ["read", "write", "admin"] as const;
+
+/** One of {@linkcode rightLevels}. */
+export type RightLevel = typeof rightLevels[number];
+
+/** A right on all keys that begin with a prefix, one character a byte. */
+export interface Right {
+  readonly prefix: string;
+  readonly can: RightLevel;
+}
+
+/** A token that was made at run time. */
+export interface MadeToken {
+  readonly id: string;
+  readonly name: string;
+  readonly rights: readonly Right[];
+  /** SHA-256 of the whole token, in hex. */
+  readonly digest: string;
+  /** The token before the last rotation. */
+  readonly old?: { readonly digest: string; readonly untilMicros: number };
+  /** The ids of its maker, of the maker of that, and so on. The last one is from flag or file. */
+  readonly makers: readonly string[];
+  /** The id of the token whose shares it uses: its own, unless a tenant has made it. */
+  readonly tenant: string;
+  readonly createdAtMicros: number;
+  /** Absent if it never expires. */
+  readonly expiresAtMicros?: number;
+  /** When a rotation last extended its expiry time. */
+  readonly renewedAtMicros?: number;
+  readonly requestsPerSecond?: number;
+  /** When `requestsPerSecond` was last set or removed in place. From protocol 20. */
+  readonly limitedAtMicros?: number;
+  /** The rates of its makers up to its tenant, by their ids. They bind it also once those are gone. */
+  readonly makerRates?: readonly (readonly [id: string, perSecond: number])[];
+  /** The beginning of the last hour in which it was used. */
+  readonly usedAtMicros?: number;
+}
+
+/** The rate limit of a token, and the time of its last change. */
+export type TokenLimit = Pick<MadeToken, "id" | "requestsPerSecond" | "limitedAtMicros">;
+
+/** A token that was revoked or has expired. */
+export interface EndedToken extends Pick<MadeToken, "id" | "name" | "makers"> {
+  /** Lets a node recognize a client that still uses an expired token. From protocol 20. */
+  readonly expired?: {
+    readonly digest: string;
+    /** They decide who may revoke it, which removes this record. */
+    readonly rights: readonly Right[];
+    readonly fromMicros: number;
+    readonly atMicros: number;
+  };
+}
+
+/** Returns all rates that bind a token, with the id of the token that has each. */
+export function ratesOf(token: MadeToken): NonNullable<MadeToken["makerRates"]> {
+  const { id, requestsPerSecond, makerRates = [] } = token;
+  return requestsPerSecond === undefined ? makerRates : [[id, requestsPerSecond], ...makerRates];
+}
+
+/** Returns the digests of a token's current and previous secret, each with its end or `Infinity`. */
+export function secretEndsOf(
+  { digest, old, expiresAtMicros = Infinity }: MadeToken,
+): (readonly [digest: string, endsAtMicros: number])[] {
+  const current = [digest, expiresAtMicros] as const;
+  return old ? [current, [old.digest, Math.min(old.untilMicros, expiresAtMicros)]] : [current];
+}
