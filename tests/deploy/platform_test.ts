@@ -9,7 +9,7 @@ import { runCommand } from "../support/command_process.ts";
 import { ServerProcess } from "../support/server_process.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 
-Deno.test("a node survives a kill, and restores from a directory archive", () =>
+Deno.test("a node restores from a directory archive, and survives a kill", () =>
   withFolder(async (folder) => {
     const options = {
       dataDirectory: join(folder, "data é"),
@@ -20,12 +20,12 @@ Deno.test("a node survives a kill, and restores from a directory archive", () =>
     const run = (...args: string[]) => runCommand(...args, "--url", server.url);
     try {
       await run("put", "a", "kept");
-      await server.kill();
-      server = await ServerProcess.start(options);
       await run("backup", "full");
       await run("restore-point", "create", "before");
       await run("del", "a");
       await run("restore", "--to", "before", "--prefix", "a", "--yes");
+      await server.kill();
+      server = await ServerProcess.start(options);
       equal((await run("get", "a")).trim(), "kept");
       doesNotMatch(server.output, /data_folder_readable/);
     } finally {
