@@ -42,7 +42,6 @@ const manual: readonly string[] = [
   "reference/security",
   "reference/sharding",
   "reference/standbys",
-  "reference/upgrade-rehearsal",
 ]
   .map((name) => `docs/${name}.md`);
 const files = new Map(
@@ -107,9 +106,11 @@ Deno.test("each command of a runbook stands in a trial, unless it needs systemd 
   const isTried = (path: string) => path.endsWith("/stop_a_client.md");
   const commands = [...files].filter(([path]) => path.includes("/runbooks/") && !isTried(path))
     .flatMap(([, text]) =>
-      text.replaceAll(/\\\n */g, "").split("```").flatMap((part, index) =>
-        index % 2 === 1 ? part.split("\n") : part.split("`").filter((_, place) => place % 2 === 1)
-      )
+      // The trial of the manual takes the rehearsal's commands from its text.
+      text.split("\n## Rehearse a rolling upgrade")[0].replaceAll(/\\\n */g, "").split("```")
+        .flatMap((part, index) =>
+          index % 2 === 1 ? part.split("\n") : part.split("`").filter((_, place) => place % 2 === 1)
+        )
     ).map((text) => text.trim()).filter((text) => /^[a-z]+ /.test(text));
   ok(commands.length > 40, `${commands.length} commands`);
   const untried = commands.filter((text) =>

@@ -9,7 +9,7 @@ import { root, trial } from "./trials.ts";
 
 function blocksOf(page: string, heading: string): string[] {
   const text = Deno.readTextFileSync(`${root}docs/${page}`);
-  const section = text.split(`\n## ${heading}\n`)[1].split("\n## ")[0];
+  const section = text.split(`## ${heading}\n`)[1].split("\n## ")[0];
   return [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, block]) => block);
 }
 
@@ -31,7 +31,7 @@ trial(
     const output = await paste(folder, [
       ...setup.slice(0, -1),
       // Installing the previous release needs the network, so that section is left out.
-      ...blocksOf("reference/upgrade-rehearsal.md", "Upgrade under load"),
+      ...blocksOf("runbooks/upgrade.md", "Upgrade under load"),
       "test ! -s errors\n",
       // The last block of the setup stops the nodes.
       ...setup.slice(-1),

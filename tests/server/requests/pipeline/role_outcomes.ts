@@ -29,9 +29,9 @@ export async function assertOutcomes(
   node: { readonly url: string; readonly etcdUrl: string; readonly fetch: typeof fetch },
 ): Promise<void> {
   const page = Deno.readTextFileSync(
-    new URL("../../../../docs/reference/roles.md", import.meta.url),
+    new URL("../../../../docs/reference/standbys.md", import.meta.url),
   );
-  const [roles, , ...rows] = page.split("## Outcomes")[1].split("\n")
+  const [roles, , ...rows] = page.split("### Outcomes")[1].split("\n#")[0].split("\n")
     .filter((line) => line.startsWith("|"))
     .map((line) => line.replaceAll("`", "").split("|").slice(1, -1).map((cell) => cell.trim()));
   const [actual, expected]: Record<string, string>[] = [{}, {}];
