@@ -24,3 +24,4 @@ export {
 } from "./model/options.ts";
 export { localPartitionNamed, localPartitionOf } from "./model/partition.ts";
 export { endOfPrefix } from "./mvcc/retention.ts";
+export * from "./model/prefix_pattern.ts";

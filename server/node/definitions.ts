@@ -12,8 +12,10 @@ export { leaseIdOfEtcd, leaseLimits, sizeKibOf } from "../../sharding/shard/mode
 export {
   ArchiveError,
   archiveKeyIdOf,
+  instanceOf,
   localPartitionNamed,
   localPartitionOf,
+  parsePattern,
   partitionUnits,
 } from "../../storage/definitions.ts";
 export { olderSideError, SwitchoverError } from "../backup/switchover/switchover_steps.ts";

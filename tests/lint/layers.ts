@@ -124,6 +124,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/api/dashboard"],
   ["server/api/routes/keys", "server/api/routes/queues"],
   ["server/api/routes/admin"],
+  ["server/api/routes/tenants"],
   ["server/api/routes/monitoring"],
   ["server/api/kv_connect"],
   ["server/api/etcd"],

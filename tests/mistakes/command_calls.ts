@@ -155,6 +155,7 @@ const lines: readonly (string | CommandCall)[] = [
   "retention list",
   "retention remove a/ --yes",
   "vacuum --prefix a/",
+  "tenant remove t/acme/ --yes",
   "quota set a/ 1GiB",
   "quota list",
   "quota remove a/",

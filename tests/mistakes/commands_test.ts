@@ -142,6 +142,7 @@ Deno.test("a bulk deletion needs --yes in a script, and a word of its own for al
     ["del --all", /use --yes/],
     ["queue purge mail", /use --yes/],
     ["partition drop e/ 2020-01-01", /use --yes/],
+    ["tenant remove a/", /use --yes/],
     ["conflicts dismiss --prefix a/", /use --yes/],
     ["conflicts dismiss --all", /use --yes/],
     ["backup expire", /use --yes/],

@@ -5,6 +5,14 @@
  */
 import { type Examples, startedJob } from "./example_parts.ts";
 
+const tenant = {
+  prefix: "t/acme/",
+  tokens: [{ id: "aceb41ecc33bd91a", name: "acme" }],
+  sharedTokens: [],
+  sharedTokenCount: 0,
+  rules: [{ kind: "quota", prefix: "t/acme/" }],
+};
+
 export const maintenanceExamples: Examples = {
   createIndex: {
     url: "/v1/admin/indexes?prefix=city/&fields=country",
@@ -96,6 +104,11 @@ export const maintenanceExamples: Examples = {
   removePartitions: {
     url: "/v1/admin/partitions?prefix=log/",
     response: { deleted: true, versionstamp: "0006639c0fbcd20b0000" },
+  },
+  getTenant: { url: "/v1/admin/tenant?prefix=t/acme/", response: tenant },
+  removeTenant: {
+    url: "/v1/admin/tenant?prefix=t/acme/",
+    response: { ...tenant, versionstamp: "0006639c0fbcbcb80000", leaseCount: 0, missingNodes: [] },
   },
   setRetention: {
     url: "/v1/admin/retention?prefix=city/",

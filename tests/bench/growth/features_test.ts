@@ -26,6 +26,7 @@ const routeReasons: Reasons = {
     /^(getJob|runClusterVerb|listLostWrites|(get|put|check|waitFor|answer)Link|(open|read|write|watch)Kv)$/,
   "It needs a failover or a lost cluster, and the parts `failover` and `switchover` time those":
     /^(startRestore|(promote|pause|resume)Standby(To)?|(rehearse|check)Promotion|getSwitchover|runSwitchoverStep|(get|override|dismiss)Fencing|listDivergedWrites|adoptItems)$/,
+  "It drops a prefix, which the row of partitions times": /^(get|remove)Tenant$/,
   "The audit log has a bounded size": /^startAuditCheck$/,
 };
 
@@ -41,6 +42,7 @@ const commandReasons: Reasons = {
     /^(add|remove|promote-learner|transfer|force-election|drain|move|rebalance|give-up|recover-quorum)$/,
   "It needs a failover or a lost cluster, and the parts `failover` and `switchover` time those":
     /^((standby|fencing) \w+|switchover|promote-standby|queue adopt)$/,
+  "It drops a prefix, which the row of partitions times": /^tenant remove$/,
   "Every row starts a node": /^(serve|cluster)$/,
   "It reads no stored data": /^(gen \w+|bench|completions|complete|help)$/,
 };

@@ -353,11 +353,16 @@ async function linksNow({ context: { database }, deadlineMs }: MainExchange) {
   return linksOf(await database.catalog({ deadlineMs }), database.abandoned);
 }
 
-/** Declares the settings with another policy: again and again while others change them, up to the deadline. */
 async function changePolicy(
   exchange: MainExchange<TypeOf<typeof written>>,
   wish: PolicyWish,
 ): Promise<Response> {
+  const version = await declarePolicy(exchange, wish);
+  return exchange.answerObject({ versionstamp: versionstampText(version) });
+}
+
+/** Declares the settings with another policy: again and again while others change them, up to the deadline. */
+export async function declarePolicy(exchange: MainExchange, wish: PolicyWish): Promise<number> {
   const { context: { database, node }, deadlineMs } = exchange;
   for (;;) {
     const links = await linksNow(exchange) ?? unnamedLinks;
@@ -386,7 +391,7 @@ async function changePolicy(
     if (result.outcome === "condition_failed") continue;
     if (result.outcome !== "committed") throw refusalOf(result);
     exchange.sawVersion(result.version, command);
-    return exchange.answerObject({ versionstamp: versionstampText(result.version) });
+    return result.version;
   }
 }
 

@@ -97,6 +97,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["POST /v1/leases", "GET /v1/leases"],
     ...["GET", "PUT", "DELETE"].map((method) => `${method} /v1/leases/{id}`),
     "GET /v1/admin/quotas",
+    ...["GET /v1/admin/tenant", "DELETE /v1/admin/tenant"],
     ...["POST /", "POST /db/{name}"],
     ...["snapshot_read", "atomic_write", "watch"].flatMap((call) =>
       ["", "/db/{name}"].map((base) => `POST ${base}/v2/${call}`)
@@ -161,6 +162,8 @@ Deno.test("no route runs a command past the gate", () => {
     "server/api/routes/keys/batch.ts",
     "server/api/routes/keys/legacy_records.ts",
     "server/api/routes/queues/queue_reclaimer.ts",
+    // `planRemoval` authorizes the whole prefix first.
+    "server/api/routes/tenants/removal.ts",
   ]);
 });
 

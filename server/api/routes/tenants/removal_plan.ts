@@ -1,0 +1,184 @@
+/**
+ * Decides whether a caller may remove a tenant, and finds what belongs to it. It changes nothing.
+ *
+ * @module
+ */
+import {
+  type Catalog,
+  countDrops,
+  dropCountMax,
+  instanceOf,
+  isPassed,
+  linksOf,
+  type MadeToken,
+  overlaps,
+  parsePattern,
+  prefixRange,
+  type RetentionView,
+  roleRefusal,
+  treeKeyOf,
+  userKeyOf,
+  visibleIndexes,
+} from "../../../node/mod.ts";
+import { isPartialName } from "../../../requests/access/prefix_rule.ts";
+import { forbidden, type Rights } from "../../../requests/access/rights.ts";
+import type { MainExchange } from "../../../requests/exchange/exchange.ts";
+import { RequestError } from "../../../formats/errors.ts";
+import { keyShown } from "../../../formats/keys.ts";
+
+export const ruleKinds = ["index", "quota", "retention", "partition", "conflictPolicy"] as const;
+
+/** A rule whose prefix lies within a tenant. */
+export interface TenantRule {
+  readonly kind: typeof ruleKinds[number];
+  readonly prefix: string;
+  /** Of an index. */
+  readonly fields?: string;
+}
+
+/** What a removal deletes besides the keys. */
+export interface RemovalPlan {
+  readonly prefix: string;
+  /** The tokens whose permissions all lie within the prefix. */
+  readonly tokens: readonly MadeToken[];
+  /** The tokens with permissions both within the prefix and outside it. They stay valid. */
+  readonly sharedTokens: readonly MadeToken[];
+  readonly rules: readonly TenantRule[];
+}
+
+/** The rest of the limit on drops is left to partitions that expire, and to concurrent removals. */
+export const removalCountMax: number = dropCountMax - 96;
+const prefixSizeBytesMax = 256;
+
+/** Returns the plan for a prefix. @throws {RequestError} if it cannot be removed. @throws {ShardError} */
+export async function planRemoval(exchange: MainExchange, prefix = ""): Promise<RemovalPlan> {
+  const { caller: { rights }, context: { cluster, database }, deadlineMs } = exchange;
+  const enclosing = enclosingPrefixes(rights, prefix);
+  checkForm(prefix);
+  const refusal = roleRefusal(database.role, "write");
+  if (refusal !== undefined) throw refusal;
+  const catalog = await database.catalog({ deadlineMs });
+  await cluster.refreshAccess({ deadlineMs });
+  const retention = database.retention();
+  const links = linksOf(catalog, database.abandoned);
+  const all: TenantRule[] = [
+    ...visibleIndexes(catalog).map(({ prefix, fields }) =>
+      ({ kind: "index", prefix: userKeyOf(prefix), fields }) as const
+    ),
+    ...cluster.access.quotas.map(({ prefix }) => ({ kind: "quota", prefix }) as const),
+    ...retention.rules.map(({ prefix }) => ({ kind: "retention", prefix }) as const),
+    ...catalog.partitionings.map(({ prefix }) =>
+      ({ kind: "partition", prefix: userKeyOf(prefix) }) as const
+    ),
+    ...(links?.policies ?? []).filter(({ kind }) => kind !== "none")
+      .map(({ prefix }) => ({ kind: "conflictPolicy", prefix }) as const),
+  ];
+  const rules = all.filter((rule) => rule.prefix.startsWith(prefix));
+  const heads = headsOf(all, catalog);
+  if (!rights.isAll) {
+    // Otherwise a tenant's own administrator could remove the rules that bind its folders.
+    if (enclosing.every((outer) => heads.some((head) => tenantOf(head, outer) !== undefined))) {
+      throw forbidden("admin", "the prefix that encloses the tenants");
+    }
+    // Removing one would discard history that an operator keeps.
+    if (rules.some(({ kind }) => kind === "retention" || kind === "conflictPolicy")) {
+      throw forbidden("admin", "all keys to remove the tenant's retention rules or policies");
+    }
+  }
+  if (!heads.some((head) => tenantOf(head, prefix) === prefix)) checkIsNoHead(prefix, rules);
+  if (links?.prefixes.some((linked) => overlaps(linked, prefix))) {
+    const message = `Cannot remove ${keyShown(prefix)}: links do not replicate drops. ` +
+      "Use `ankylo del --prefix` and `ankylo token revoke`, or remove the link first";
+    throw new RequestError("refused", message, { reason: "linked" });
+  }
+  checkDropCount({ prefix, rules }, { catalog, retention });
+
+  const isWithin = (right: { readonly prefix: string }): boolean => right.prefix.startsWith(prefix);
+  const { own = [], shared = [] } = Object.groupBy(
+    cluster.access.tokens.under(prefix),
+    ({ rights }) => rights.every(isWithin) ? "own" : "shared",
+  );
+  return { prefix, tokens: own, sharedTokens: shared, rules };
+}
+
+/** Tells whether a caller administers all prefixes of a token, and so may learn of it. */
+export function mayName(rights: Rights, token: MadeToken): boolean {
+  return token.rights.every(({ prefix }) => rights.covers("admin", prefixRange(prefix)));
+}
+
+/** Returns the prefixes above a tenant that a caller administers. @throws {RequestError} if there is none. */
+function enclosingPrefixes({ granted }: Rights, prefix: string): string[] {
+  let parent = prefix.slice(0, -1);
+  while (isPartialName(parent)) parent = parent.slice(0, -1);
+  const found = granted.filter((right) => right.can === "admin" && parent.startsWith(right.prefix));
+  if (found.length > 0) return found.map((right) => right.prefix);
+  throw forbidden("admin", parent === "" ? "all keys" : `the enclosing prefix ${keyShown(parent)}`);
+}
+
+function checkForm(prefix: string): void {
+  if (prefix === "") throw invalid("empty_prefix", "it is empty");
+  if (prefix.length > prefixSizeBytesMax) {
+    throw invalid("long_prefix", `it has more than ${prefixSizeBytesMax} bytes`);
+  }
+  if (isPartialName(prefix)) {
+    throw invalid("partial_name", `it also matches ${keyShown(`${prefix}0/`)}; end it with / or :`);
+  }
+  if (parsePattern(prefix) !== undefined) throw invalid("pattern", "it is a pattern");
+}
+
+/** Returns the prefixes under which a rule declares tenants. */
+function headsOf(rules: readonly TenantRule[], { partitionings }: Catalog): string[] {
+  return [
+    ...rules.flatMap(({ prefix }) => parsePattern(prefix)?.head ?? []),
+    ...partitionings.filter(({ unit }) => unit === "segment")
+      .map(({ prefix }) => userKeyOf(prefix)),
+  ];
+}
+
+function tenantOf(head: string, key: string): string | undefined {
+  return instanceOf({ head, tail: "" }, key)?.prefix;
+}
+
+function checkIsNoHead(prefix: string, rules: readonly TenantRule[]): void {
+  const found = rules.find((rule) =>
+    rule.kind === "partition" ? rule.prefix === prefix : parsePattern(rule.prefix) !== undefined
+  );
+  if (found === undefined) return;
+  throw invalid(
+    "several_tenants",
+    `the ${found.kind} rule on ${keyShown(found.prefix)} divides it; ` +
+      "name one tenant, or remove that rule first",
+  );
+}
+
+function checkDropCount(
+  { prefix, rules }: Pick<RemovalPlan, "prefix" | "rules">,
+  { catalog, retention }: { readonly catalog: Catalog; readonly retention: RetentionView },
+): void {
+  const added = countDrops([{ prefix: treeKeyOf(prefix), version: 0 }]) +
+    rules.filter(({ kind }) => kind === "index").length;
+  if (countDrops(catalog.drops) + added <= removalCountMax) return;
+  const horizons = {
+    userVersion: retention.oldestVersion,
+    rules: retention.rules.map((rule) => ({
+      prefix: treeKeyOf(rule.prefix),
+      version: rule.oldestVersion,
+      retentionMicros: undefined,
+      versionCount: 0,
+      isRetired: false,
+    })),
+  };
+  const standing = catalog.drops.filter((drop) => !isPassed(drop, horizons));
+  if (countDrops(standing) + added <= removalCountMax) return;
+  const message = `Cannot remove the tenant: the limit is ${removalCountMax} removals and other ` +
+    "drops within the retention period of their keys. Nothing was changed; retry later";
+  throw new RequestError("invalid_request", message, {
+    reason: "too_many_drops",
+    limit: removalCountMax,
+  });
+}
+
+function invalid(reason: string, why: string): RequestError {
+  const message = `Cannot use the prefix for a tenant: ${why}`;
+  return new RequestError("invalid_request", message, { parameter: "prefix", reason });
+}

@@ -1,0 +1,97 @@
+/**
+ * `ankylo tenant`: removes a tenant.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { CliIo } from "../cli_io.ts";
+import { confirmDeletion, requireYesInScript, yesHelp } from "../support/confirmation.ts";
+import { keyBytes, prefixBase64Help, prefixPath, prefixShown } from "../support/key_argument.ts";
+import { counted, printJson, visible } from "../support/output.ts";
+import { countRange } from "../support/range_reads.ts";
+import type { RemovedTenant, Tenant } from "../support/responses.ts";
+import {
+  clientOf,
+  type KeyVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface RemoveOptions extends KeyVerbOptions {
+  readonly yes?: boolean;
+}
+
+const route = "/v1/admin/tenant";
+
+export function defineTenant(command: Command, io: CliIo): void {
+  withExamples(command, ["tenant remove t/acme/"]);
+  const remove = command
+    .command("remove")
+    .description("remove the keys, jobs, tokens, leases and rules of a tenant")
+    .argument("<prefix>", "the tenant's prefix, which ends with / or :")
+    .option("--key-base64", prefixBase64Help)
+    .option("-y, --yes", yesHelp);
+  withServer(remove, ["tenant remove t/acme/ --yes"]);
+  remove.action((prefix: string, options: RemoveOptions) => runRemove(io, prefix, options));
+}
+
+async function runRemove(io: CliIo, prefix: string, options: RemoveOptions): Promise<void> {
+  const client = clientOf(io, options);
+  const path = prefixPath(route, prefix, options);
+  requireYesInScript(io, options, "a tenant");
+  if (options.yes !== true) {
+    const tenant = await client.json<Tenant>(path);
+    const range = { prefix: keyBytes(prefix, options.keyBase64 === true) };
+    const { count } = await countRange(io, client, range);
+    io.writeError(partsText(tenant, "will be "));
+    const name = visible(prefixShown(tenant));
+    confirmDeletion(io, `the tenant ${name} with ${counted(count, "key")}`, "Removal");
+  }
+  const removed = await client.json<RemovedTenant>(path, { method: "DELETE" });
+  await (options.output === "json" ? printJson(io, removed) : io.write(removalText(removed)));
+  warnOfAccess(io, removed);
+}
+
+function partsText({ tokens, rules }: Pick<Tenant, "tokens" | "rules">, tense = ""): string {
+  return [
+    ...tokens.map(({ name }) => `token ${name} ${tense}revoked\n`),
+    ...rules.map(({ kind, fields, ...rule }) => {
+      const subject = `${prefixShown(rule)}${fields === undefined ? "" : ` (${fields})`}`;
+      return `${ruleNames[kind]} on ${visible(subject)} ${tense}removed\n`;
+    }),
+  ].join("");
+}
+
+const ruleNames: Readonly<Record<Tenant["rules"][number]["kind"], string>> = {
+  index: "index",
+  quota: "quota",
+  retention: "retention rule",
+  partition: "partitioning rule",
+  conflictPolicy: "conflict policy",
+};
+
+function removalText(removed: RemovedTenant): string {
+  const { leaseCount, versionstamp } = removed;
+  return partsText(removed) + (leaseCount > 0 ? `${counted(leaseCount, "lease")} revoked\n` : "") +
+    `dropped ${visible(prefixShown(removed))} at ${versionstamp}\n`;
+}
+
+function warnOfAccess(
+  io: CliIo,
+  { sharedTokens, sharedTokenCount, missingNodes }: RemovedTenant,
+): void {
+  if (sharedTokenCount > 0) {
+    const names = sharedTokens.map(({ name }) => name);
+    const otherCount = sharedTokenCount - names.length;
+    if (otherCount > 0) names.push(`${otherCount} that this token does not administer`);
+    io.writeError(
+      "warning: these tokens have other permissions too, and keep their access to the prefix: " +
+        `${names.join(", ")}\n`,
+    );
+  }
+  if (missingNodes.length === 0) return;
+  io.writeError(
+    `warning: ${missingNodes.join(", ")} did not confirm the revocation; if such a node is ` +
+      "running, repeat the command once it is reachable\n",
+  );
+}
