@@ -30,7 +30,7 @@ import {
 const needsPython = { ignore: !isLongRun || !await canUsePython("mypy", "ruff", "setuptools") };
 const needsTools = {
   ignore: !isLongRun || !canUse("nginx", "openssl") ||
-    !await canUsePython("gevent", "pytest", "pydantic", "freezegun", "opentelemetry"),
+    !await canUsePython("gevent", "pytest", "pydantic", "freezegun", "opentelemetry", "uvicorn"),
 };
 const testFolder = `${root}tests/client/python`;
 const checkout = programsIn(root, { PYTHONPATH: "client/python", PYTHONDONTWRITEBYTECODE: "1" });

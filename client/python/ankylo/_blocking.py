@@ -164,7 +164,8 @@ class Worker(BlockingContext):
     def run(self, *, grace: Duration | None = 25) -> None:
         """Work until SIGTERM, Ctrl-C or `stop`. Call it in the main thread.
 
-        After a signal, running jobs get `grace` to finish. A second signal releases them at once.
+        A signal stops every worker of the process, and also reaches the previous handler. Running
+        jobs get `grace` to finish, and a second signal releases them at once.
         """
         run(self._core.run(grace=grace))
 

@@ -117,6 +117,9 @@ class BlockingRuntime(_BaseRuntime):
             # An interpreter that is exiting starts no threads.
             run(coroutine)
 
+    def scheduler(self) -> Callable[[Callable[[], object]], object]:
+        return lambda callback: callback()
+
     async def resolve(self, result: object, timeout: float | None = None) -> Any:
         if inspect.isawaitable(result):
             raise InvalidError("Cannot call an async function: use ankylo.asyncio.Client")
@@ -196,6 +199,9 @@ class AsyncioRuntime(_BaseRuntime):
 
     def spawn_cleanup(self, coroutine: Coroutine[Any, Any, None]) -> None:
         loop_resources().start(coroutine, on_cancel=lambda: None)
+
+    def scheduler(self) -> Callable[[Callable[[], object]], object]:
+        return partial(call_in, asyncio.get_running_loop())
 
     async def resolve(self, result: object, timeout: float | None = None) -> Any:
         if not inspect.isawaitable(result):

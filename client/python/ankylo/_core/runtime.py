@@ -138,6 +138,9 @@ class Runtime(Protocol):
     def spawn_cleanup(self, coroutine: Coroutine[Any, Any, None]) -> None:
         """Start work of bounded duration, for which the end of the loop or process waits."""
 
+    def scheduler(self) -> Callable[[Callable[[], object]], object]:
+        """Return a function by which any thread runs a callback in the caller's loop, if any."""
+
     async def resolve(self, result: object, timeout: float | None = None) -> Any:
         """Await the result of a program's function, if necessary.
 

@@ -12,6 +12,7 @@ The first rule that applies decides what becomes of a job:
 import inspect
 import math
 import os
+import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
@@ -24,8 +25,9 @@ from .connection import Connection, logger
 from .delivery import Delivery, Job, Take
 from .errors import AnkyloError, GoneError, InvalidError
 from .failures import FaultTolerance, kind_of, traits_of
+from .processes import per_process
 from .runtime import Event, Semaphore
-from .signals import stop_signals
+from .signals import Shutdown
 from .tracing import leave_trace
 from .wire import Json, queue_name
 
@@ -42,6 +44,8 @@ _CAUSE_DEPTH_MAX = 8
 _SIGNAL_CHECK_SECONDS = 0.1
 
 _current: ContextVar["Worker | None"] = ContextVar("ankylo_worker", default=None)
+# A signal handler can copy this while another thread adds to it, which a WeakSet does not allow.
+_references = per_process(set[weakref.ref["Worker"]])
 
 
 @dataclass(eq=False)
@@ -82,6 +86,7 @@ class Worker:
         self._time_limit = None if time_limit is None else seconds(time_limit, 0.001)
         self._on_error = on_error
         self._pid = os.getpid()
+        self._schedule = runtime.scheduler()
         self._take_slots = Semaphore(runtime, _TAKE_COUNT_MAX)
         self._stopping, self._aborted = Event(), Event()
         self._abort_deadline = math.inf
@@ -103,6 +108,7 @@ class Worker:
         for slot in self._slots:
             runtime.spawn(self._run_slot(slot), on_cancel=self._abort)
         connection.activities().add(self)
+        _references().add(weakref.ref(self, _references().discard))
 
     async def __aenter__(self) -> "Worker":
         return self
@@ -115,20 +121,25 @@ class Worker:
     async def run(self, *, grace: Duration | None = 25) -> None:
         """Work until SIGTERM, Ctrl-C or `stop`. Call it in the main thread.
 
-        After a signal, running jobs get `grace` to finish. A second signal releases them at once.
+        A signal stops every worker of the process, and also reaches the previous handler. Running
+        jobs get `grace` to finish, and a second signal releases them at once.
         """
-        timeout, deadline = seconds_or_forever(grace), math.inf
+        timeout = seconds_or_forever(grace)
         self._require_own_process()
-        with stop_signals() as (first, second):
-            first.add_listener(self._stopping.set)
+        with Shutdown(timeout, on_signal=_stop_all) as shutdown:
             try:
-                while not second.is_set and now() < deadline:
+                while shutdown.deadline is None:
                     if await self._wait_for(self._slots, _SIGNAL_CHECK_SECONDS):
                         break
-                    if first.is_set:
-                        deadline = min(deadline, now() + timeout)
+                while shutdown.deadline is not None and now() < shutdown.deadline:
+                    if await self._wait_for(_slots_of(_stop_all()), _SIGNAL_CHECK_SECONDS):
+                        break
             finally:
-                await self.stop(grace=0)
+                ending = [self] if shutdown.deadline is None else _stop_all()
+                for worker in ending:
+                    worker._schedule(worker._abort)
+                await self._wait_for(_slots_of(ending), _ABORT_SECONDS)
+                self._connection.activities().discard(self)
         if isinstance(self._failure, Exception | SystemExit):
             raise self._failure
 
@@ -402,6 +413,18 @@ class Worker:
             self._stopping.set()
         elif failure is not None:
             logger.error("The on_error function of queue %r failed", self._queue, exc_info=failure)
+
+
+def _stop_all() -> list[Worker]:
+    """Let no worker of this process take another job, whatever its client. Return them all."""
+    workers = [worker for reference in _references().copy() if (worker := reference())]
+    for worker in workers:
+        worker._stopping.set()
+    return workers
+
+
+def _slots_of(workers: list[Worker]) -> list[Event]:
+    return [slot for worker in workers for slot in worker._slots]
 
 
 def _reason_of(failure: BaseException) -> str:
