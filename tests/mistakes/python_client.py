@@ -26,6 +26,7 @@ ACCEPTED = {
     "A read without this restriction is complete": "start=None start='' end=None where=[] "
     "order=None limit=None",
     "An index of all keys is one index": "create_index.prefix='' drop_index.prefix=''",
+    "The lock's name is then its key, as in TypeScript": "lock.prefix=''",
     "The read is then of the current state": "at=None max_staleness=None after=None",
     "It is the position of the first page": "cursor=None",
     "No such total is asked for": "sum=[] avg=[] min=[] max=[]",

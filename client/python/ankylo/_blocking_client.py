@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from types import EllipsisType
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
 
 from . import asyncio as core
 from ._blocking import (
@@ -338,6 +338,34 @@ class Client(BaseClient["httpx.BaseTransport"], BlockingContext):
         """Follow a prefix or a key: from now, `after` a cursor, or from its `initial` entries."""
         return Watch(self._core.watch(prefix, key=key, after=after, initial=initial)).__enter__()
 
+    @overload
+    def enqueue(
+        self,
+        queue: str,
+        value: object,
+        *,
+        job_id: None = None,
+        delay: Duration | None = None,
+        due: datetime | None = None,
+        replace: bool = False,
+        attempts: int | None = None,
+        backoff: Duration | Sequence[Duration] = (),
+    ) -> str: ...
+
+    @overload
+    def enqueue(
+        self,
+        queue: str,
+        value: object,
+        *,
+        job_id: str,
+        delay: Duration | None = None,
+        due: datetime | None = None,
+        replace: bool = False,
+        attempts: int | None = None,
+        backoff: Duration | Sequence[Duration] = (),
+    ) -> bool: ...
+
     def enqueue(
         self,
         queue: str,
@@ -349,8 +377,11 @@ class Client(BaseClient["httpx.BaseTransport"], BlockingContext):
         replace: bool = False,
         attempts: int | None = None,
         backoff: Duration | Sequence[Duration] = (),
-    ) -> bool:
-        """Add a job. Return False if one with its `job_id` exists, which `replace` replaces."""
+    ) -> str | bool:
+        """Add a job, and return the ID that the server has generated.
+
+        With `job_id`, return False if a job with that ID exists, which `replace` replaces.
+        """
         return run(
             self._core.enqueue(
                 queue,
@@ -403,9 +434,11 @@ class Client(BaseClient["httpx.BaseTransport"], BlockingContext):
         """Get a lease that renews itself. Its end deletes the keys that were set with it."""
         return Lease(self._core.lease(ttl)).__enter__()
 
-    def lock(self, name: str, *, ttl: Duration = 30, wait: Duration | None = None) -> Lock:
-        """Return a lock for a `with` block. It renews itself while it is held."""
-        return Lock(self._core.lock(name, ttl=ttl, wait=wait))
+    def lock(
+        self, name: str, *, ttl: Duration = 30, wait: Duration | None = None, prefix: str = "lock/"
+    ) -> Lock:
+        """Return a lock on the key `prefix + name` for a `with` block. It renews itself."""
+        return Lock(self._core.lock(name, ttl=ttl, wait=wait, prefix=prefix))
 
     def request(
         self,

@@ -164,8 +164,35 @@ class Jobs(NodeTest):
         for options in ({"due": datetime.now()}, {"due": due, "delay": 1}, {"replace": True}):
             self.assertRaises(InvalidError, db.enqueue, queue, 1, **options)
 
+    def test_enqueue_returns_the_generated_id(self):
+        job_id = self.db.enqueue(self.queue, 1, delay=600)
+        both = self.db.atomic().enqueue(self.queue, 2).enqueue(self.queue, 3, job_id="id").commit()
+        values = [self.db.job(self.queue, one).value for one in (job_id, *both.job_ids)]
+        self.assertEqual(values, [1, 2, 3])
+        self.assertIs(self.db.enqueue(self.queue, 4, job_id="id"), False)
+        self.assertIsInstance(self.db.enqueue(self.queue + "x" * 900, 1), str)
+
+
+class Locks(NodeTest):
+    def test_a_limited_token_takes_a_lock_under_its_prefix(self):
+        body = {"name": "python-locks", "rights": [{"can": "write", "prefix": self.prefix}]}
+        db = self.connect(token=self.db.request("POST", "/v1/admin/tokens", body=body)["token"])
+        self.assertRaises(ankylo.DeniedError, db.lock("l").acquire)
+        with db.lock("l", prefix=self.prefix) as lock:
+            db.atomic().fence(lock).set(f"{self.prefix}n", 1).commit()
+            self.assertEqual(lock.key, f"{self.prefix}l")
+            self.assertFalse(self.db.lock(lock.key, prefix="").acquire(blocking=False))
+
 
 class RawRequests(NodeTest):
+    def test_a_missing_key_or_job_is_not_a_conflict(self):
+        for path in (f"/v1/kv/{self.key}", f"/v1/history/{self.key}", "/v1/queues/q/jobs/absent"):
+            with self.assertRaises(ankylo.NotFoundError) as caught:
+                self.db.request("GET", path)
+            self.assertNotIsInstance(caught.exception, ConflictError)
+            self.assertEqual(caught.exception.problem["status"], 404)
+        self.assertRaises(ConflictError, self.db.merge, self.key, {"n": 1})
+
     def test_bodies_keep_their_types(self):
         path = f"/v1/kv/{self.key}"
         for value in ("é", b"\xff", [1], 0):

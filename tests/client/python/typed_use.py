@@ -24,7 +24,8 @@ def use_blocking(db: ankylo.Client) -> None:
 
 
 async def use_asyncio(db: ankylo.asyncio.Client) -> None:
-    assert_type(await db.enqueue("q", 1), bool)
+    assert_type(await db.enqueue("q", 1), str)
+    assert_type(await db.enqueue("q", 1, job_id="id"), bool)
     assert_type([entry async for entry in db.list()], list[ankylo.Entry])
     assert_type(await db.transaction(lambda tx: tx.list()), list[ankylo.Entry])
     assert_type((await db.lease(5)).id, str)

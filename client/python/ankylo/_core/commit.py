@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import zip_longest
 from types import EllipsisType
 from typing import Any, Protocol, TypeVar
 
@@ -41,6 +42,8 @@ class CommitResult:
     added: list[bool]
     # For each `cancel`, the job's last state, or None if there was no such job.
     cancelled: list[JobState | None] = field(default_factory=list)
+    # For each `enqueue`, the job's ID, whether given or generated.
+    job_ids: list[str] = field(default_factory=list)
 
 
 def set_mutation(
@@ -95,8 +98,11 @@ class Commit:
         except BaseException as error:
             self._note_failure(error)
             raise
-        lists = (done.get(name, []) for name in ("results", "added", "cancelled"))
-        return CommitResult(done["versionstamp"], *lists)
+        results, added, cancelled = (done.get(one, []) for one in ("results", "added", "cancelled"))
+        # A job of a queue whose name is too long for IDs has only the name of its key.
+        ids = zip_longest(done.get("jobIds", ()), done.get("ids", ()))
+        job_ids = [job_id or name for job_id, name in ids]
+        return CommitResult(done["versionstamp"], results, added, cancelled, job_ids)
 
     def _note_failure(self, error: BaseException) -> None:
         is_result = traits_of(error).remedy == "none" or kind_of(error) == "forbidden"

@@ -5,7 +5,7 @@ import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from types import EllipsisType
-from typing import Any, TypeVar
+from typing import Any, TypeVar, overload
 
 from .call import Request, send
 from .clock import Duration, wall_time
@@ -340,6 +340,34 @@ class Database:
         """Follow a prefix or a key: from now, `after` a cursor, or from its `initial` entries."""
         return Watch(self._connection, prefix, key=key, after=after, initial=initial)
 
+    @overload
+    async def enqueue(
+        self,
+        queue: str,
+        value: object,
+        *,
+        job_id: None = None,
+        delay: Duration | None = None,
+        due: datetime | None = None,
+        replace: bool = False,
+        attempts: int | None = None,
+        backoff: Duration | Sequence[Duration] = (),
+    ) -> str: ...
+
+    @overload
+    async def enqueue(
+        self,
+        queue: str,
+        value: object,
+        *,
+        job_id: str,
+        delay: Duration | None = None,
+        due: datetime | None = None,
+        replace: bool = False,
+        attempts: int | None = None,
+        backoff: Duration | Sequence[Duration] = (),
+    ) -> bool: ...
+
     async def enqueue(
         self,
         queue: str,
@@ -351,8 +379,11 @@ class Database:
         replace: bool = False,
         attempts: int | None = None,
         backoff: Duration | Sequence[Duration] = (),
-    ) -> bool:
-        """Add a job. Return False if one with its `job_id` exists, which `replace` replaces."""
+    ) -> str | bool:
+        """Add a job, and return the ID that the server has generated.
+
+        With `job_id`, return False if a job with that ID exists, which `replace` replaces.
+        """
         atomic = self.atomic().enqueue(
             queue,
             value,
@@ -363,7 +394,8 @@ class Database:
             attempts=attempts,
             backoff=backoff,
         )
-        return (await atomic.commit()).added[0]
+        result = await atomic.commit()
+        return result.job_ids[0] if job_id is None else result.added[0]
 
     async def cancel(self, queue: str, job_id: str, *, if_waiting: bool = False) -> JobState | None:
         """Delete a job, and return its last state. A failed condition raises ConflictError."""
@@ -403,9 +435,11 @@ class Database:
         """Get a lease that renews itself. Its end deletes the keys that were set with it."""
         return Lease(self._connection, ttl)
 
-    def lock(self, name: str, *, ttl: Duration = 30, wait: Duration | None = None) -> Lock:
-        """Return a lock for a `with` block. It renews itself while it is held."""
-        return Lock(self._connection, name, ttl=ttl, wait=wait)
+    def lock(
+        self, name: str, *, ttl: Duration = 30, wait: Duration | None = None, prefix: str = "lock/"
+    ) -> Lock:
+        """Return a lock on the key `prefix + name` for a `with` block. It renews itself."""
+        return Lock(self._connection, name, ttl=ttl, wait=wait, prefix=prefix)
 
     async def request(
         self,

@@ -42,6 +42,10 @@ class InvalidError(AnkyloError, code="invalid"):
     """The call can never succeed as it is."""
 
 
+class NotFoundError(InvalidError, code="not_found"):
+    """The key, or whatever else the path of a `request` names, does not exist."""
+
+
 class DeniedError(AnkyloError, code="denied"):
     """The token is missing, has expired or lacks a permission."""
 

@@ -25,7 +25,7 @@ from .renewal import Holding, Renewal
 from .runtime import Semaphore
 from .values import Codec, Entry
 from .watch import Watch
-from .wire import Json, duration_text, filled, flag
+from .wire import Json, duration_text, filled, flag, text
 
 # The time for releasing the lock and the place of a cancelled caller.
 _CLEANUP_SECONDS = 5
@@ -133,9 +133,15 @@ class Lock(Holding):
     token: str
 
     def __init__(
-        self, connection: Connection, name: str, *, ttl: Duration = 30, wait: Duration | None = None
+        self,
+        connection: Connection,
+        name: str,
+        *,
+        ttl: Duration = 30,
+        wait: Duration | None = None,
+        prefix: str = "lock/",
     ) -> None:
-        self.key = "lock/" + filled(name, "name")
+        self.key = text(prefix, "prefix") + filled(name, "name")
         self._connection = connection
         self._ttl = seconds(ttl, 0.1)
         self._wait = seconds_or_forever(wait)

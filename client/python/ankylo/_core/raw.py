@@ -9,7 +9,8 @@ from typing import Any
 from .call import Call, Limits, Request
 from .clock import Duration, seconds
 from .connection import Connection
-from .errors import InvalidError
+from .errors import AnkyloError, InvalidError, NotFoundError
+from .failures import classified, has_code, kind_of
 from .runtime import NetworkError, Response
 from .values import value_of
 from .wire import filled, json_bytes, query_text, text
@@ -54,7 +55,13 @@ async def send_raw(
     if limits.wait_seconds:
         limits.lane = "none"
     token = await connection.token(limits.deadline)
-    return await _RawCall(connection, request, limits, token).run()
+    try:
+        return await _RawCall(connection, request, limits, token).run()
+    except AnkyloError as error:
+        if has_code(error, "key_not_found", "not_found"):
+            missing = NotFoundError(str(error), error.problem)
+            raise classified(missing, kind_of(error), error._urls) from None
+        raise
 
 
 class _RawCall(Call):
