@@ -5,7 +5,7 @@ import builtins
 import functools
 import inspect
 import weakref
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
@@ -382,18 +382,17 @@ class Client(BaseClient["httpx.BaseTransport"], BlockingContext):
 
         With `job_id`, return False if a job with that ID exists, which `replace` replaces.
         """
-        return run(
-            self._core.enqueue(
-                queue,
-                value,
-                job_id=job_id,
-                delay=delay,
-                due=due,
-                replace=replace,
-                attempts=attempts,
-                backoff=backoff,
-            )
+        call: Coroutine[Any, Any, str | bool] = self._core.enqueue(
+            queue,
+            value,
+            job_id=job_id,
+            delay=delay,
+            due=due,
+            replace=replace,
+            attempts=attempts,
+            backoff=backoff,
         )
+        return run(call)
 
     def cancel(self, queue: str, job_id: str, *, if_waiting: bool = False) -> JobState | None:
         """Delete a job, and return its last state. A failed condition raises ConflictError."""

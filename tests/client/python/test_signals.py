@@ -137,10 +137,12 @@ class Signals(NodeTest):
                 async with connect(module=ASYNCIO) as db:
                     db.work(name + "1", awaiting)
                     signal_after(2, getattr(signal, os.environ["CASE"]))
-                    working = asyncio.create_task(db.work(name + "0", awaiting).run(grace=600))
+                    worker = db.work(name + "0", awaiting)
+                    working = asyncio.create_task(worker.run(grace=600))
                     await send({"type": "lifespan.startup.complete"})
                     print((await receive())["type"])
                     has_signal.set()
+                    await worker.stop(grace=600)
                     await working
                 await send({"type": "lifespan.shutdown.complete"})
 

@@ -613,6 +613,12 @@ export const knownFailures: readonly KnownFailure[] = [
     },
   },
   {
+    change: "Python's `enqueue` returns the generated job ID",
+    edits: {
+      "tests/client/python/typed_use.py": [['enqueue("q", 1), bool', 'enqueue("q", 1), str']],
+    },
+  },
+  {
     change: "Python rejects encodings that lose a value",
     edits: {
       "tests/client/python/test_habits.py": [['"=", price.amount', '"=", "9.90"']],
