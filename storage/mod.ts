@@ -154,6 +154,7 @@ export type { SnapshotHolder } from "./mvcc/snapshot.ts";
 export * from "./mvcc/version_clock.ts";
 export { type TreeOptions, treeOptions, type VacuumOptions } from "./model/options.ts";
 export * from "./model/partition.ts";
+export * from "./model/index_patterns.ts";
 export * from "./model/prefix_pattern.ts";
 export type { ContentEntry, ContentRequest } from "./mvcc/range_content.ts";
 export { type RangeSize, sumOfSizes } from "./reads/range_size.ts";

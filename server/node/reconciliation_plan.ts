@@ -13,11 +13,14 @@ import { latin1Bytes } from "../../storage/env/mod.ts";
 import {
   type Catalog,
   changesWithin,
+  coversAnyOf,
   type DeclaredIndex,
   type Drop,
   type Horizons,
+  type IndexScope,
   isPassed,
   mergeCatalogChanges,
+  spelledPrefix,
 } from "../../storage/mod.ts";
 import type {
   ReconciliationBasis,
@@ -25,11 +28,12 @@ import type {
 } from "../../sharding/cluster/state/reconciliation_state.ts";
 import {
   type Declaration,
+  nameOfIndex,
   successorOf,
   visibleIndexes,
 } from "../../sharding/shard/model/declarations.ts";
 import { userKeyOf } from "../../sharding/shard/model/key_codec.ts";
-import { linksOf, overlaps } from "../../sharding/shard/conflicts/settings.ts";
+import { linksOf } from "../../sharding/shard/conflicts/settings.ts";
 import { retentionTermOf } from "../backup/standby/step_import.ts";
 
 /** The definitions in one shard. */
@@ -70,11 +74,13 @@ export function planReconciliation(
   { referenceId, version, stale }: ReconciliationBasis & { readonly stale: readonly StaleShard[] },
 ): RepairStep[] {
   const reference = shards.findIndex(({ groupId }) => groupId === referenceId);
-  const compare = <Item extends { readonly prefix: string; readonly fields?: string }>(
+  const compare = <Item extends IndexScope & { readonly fields?: string }>(
     itemsOf: (shard: ShardDefinitions) => readonly Item[],
   ): Compared<Item>[] => {
     const named = shards.map((shard) =>
-      new Map(itemsOf(shard).map((item) => [JSON.stringify([item.prefix, item.fields]), item]))
+      new Map(
+        itemsOf(shard).map((item) => [JSON.stringify([item.prefix, item.tail, item.fields]), item]),
+      )
     );
     return [...new Map(named.flatMap((items) => [...items]))].map(([name, any]) => {
       const found = named.map((items) => items.get(name));
@@ -89,7 +95,8 @@ export function planReconciliation(
   const links = allLinks.filter((one) => one !== undefined)
     .sort((left, right) => left.version - right.version).at(-1);
   // A link proves that unique indexes and partitioning were removed from its keys before it was added.
-  const isLinked = (prefix: string) => links?.prefixes.some((linked) => overlaps(linked, prefix));
+  const isLinked = (scope: IndexScope) =>
+    links?.prefixes.some((linked) => coversAnyOf(scope, linked));
   if (links !== undefined && allLinks.some((one) => one?.version !== links.version)) {
     const { version: _, isRestored: __, ...rest } = links;
     const change = { before: allLinks[0]?.version ?? 0, settings: JSON.stringify(rest) };
@@ -115,7 +122,7 @@ export function planReconciliation(
   for (const { any, wanted, found } of compare(({ catalog }) => catalog.partitionings)) {
     const prefix = userKeyOf(any.prefix);
     const name = `partitioning of ${quoted(prefix)}`;
-    if (wanted === undefined || isLinked(prefix)) {
+    if (wanted === undefined || isLinked({ prefix })) {
       add({ action: "unset_partitions", prefix }, `${name}: removed from all shards`);
     } else if (
       found.some((one) => one?.unit !== wanted.unit || one.keepMicros !== wanted.keepMicros)
@@ -126,8 +133,8 @@ export function planReconciliation(
 
   const drops = missedDrops(shards, stale);
   for (const { any, wanted, found } of compare(({ catalog }) => visibleIndexes(catalog))) {
-    const name = { prefix: userKeyOf(any.prefix), fields: any.fields };
-    if (wanted === undefined || (wanted.isUnique && isLinked(name.prefix))) {
+    const name = nameOfIndex(any);
+    if (wanted === undefined || (wanted.isUnique && isLinked(name))) {
       add({ action: "drop_index", ...name }, `${indexName(any)}: removed from all shards`);
       continue;
     }
@@ -136,7 +143,7 @@ export function planReconciliation(
     const isUpgrading = found.some((one, place) => one && successorOf(shards[place].catalog, one));
     // Claims lie in other shards than their keys. A drop does not hide the entries that a later build has written.
     const isSuspect = (isUnique && found.some((one) => one?.clash === undefined)) ||
-      drops.some(({ prefix }) => overlaps(prefix, wanted.prefix));
+      drops.some(({ prefix }) => coversAnyOf(wanted, prefix));
     const isEverywhere = !isUpgrading && found.every((one) => one?.version === wanted.version);
     if (isEverywhere && (!isSuspect || wanted.version > version)) continue;
     add(
@@ -191,8 +198,11 @@ function completeThrough({ groupId }: ShardDefinitions, stale: readonly StaleSha
   return stale.find((one) => one.groupId === groupId)?.lastVersion ?? Number.MAX_SAFE_INTEGER;
 }
 
-function indexName({ isUnique, prefix, fields }: DeclaredIndex): string {
-  return `${isUnique ? "unique " : ""}index ${quoted(fields)} of ${quoted(userKeyOf(prefix))}`;
+function indexName(index: DeclaredIndex): string {
+  const { isUnique, fields } = index;
+  return `${isUnique ? "unique " : ""}index ${quoted(fields)} of ${
+    quoted(userKeyOf(spelledPrefix(index)))
+  }`;
 }
 
 function quoted(bytes: string): string {

@@ -7,7 +7,7 @@
  * @module
  */
 import { type Clock, coverageMark, invariant, raceWindow } from "../../storage/env/mod.ts";
-import type { Catalog } from "../../storage/mod.ts";
+import { type Catalog, hasPatternIndexes } from "../../storage/mod.ts";
 import { ShardError, type ShardErrorCode } from "../shard/model/errors.ts";
 import { ignoresCase } from "../../storage/mod.ts";
 import { type Command, encodeCommand, type ImportCommand } from "../shard/commands/command.ts";
@@ -147,6 +147,9 @@ export class ImportFeed {
     const { leader, clock, mark } = this.#config;
     if (mark.version < 20 && command.catalog?.indexes.some(ignoresCase)) {
       return "an index ignores case, which requires that the upgrade of this cluster is finalized";
+    }
+    if (mark.version < 20 && hasPatternIndexes(command.catalog)) {
+      return "an index has a pattern, which requires that the upgrade of this cluster is finalized";
     }
     const offer = replayOffer(command);
     if (command.writes.length > 0) await raceWindow("standby import");

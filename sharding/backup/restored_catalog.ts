@@ -18,10 +18,12 @@ import {
   type Catalog,
   type CatalogChanges,
   claimSpace,
+  coversKey,
   type DeclaredIndex,
   type DerivedEntry,
   emptyCatalog,
   isOfLinks,
+  spelledPrefix,
 } from "../../storage/mod.ts";
 import { claimantOf } from "../shard/model/claim_plan.ts";
 import { claimsIn } from "../shard/indexes/claims.ts";
@@ -132,7 +134,7 @@ export class RestoredCatalog {
     const document = documentIn(envelope);
     const due = valueExpiry(envelope, 0, envelope.length);
     for (const [place, index] of indexes.entries()) {
-      if (!treeKey.startsWith(index.prefix)) continue;
+      if (!coversKey(index, treeKey)) continue;
       const entries = entriesOf(index, userKeyOf(treeKey), document);
       const value = entryValue(entries, due);
       for (const key of entries.keys) derived.push({ key, value });
@@ -163,11 +165,14 @@ export function indexWarnings(catalog: Catalog | undefined): readonly string[] {
   const shown = (text: string) =>
     JSON.stringify(new TextDecoder("utf-8", { ignoreBOM: true }).decode(latin1Bytes(text)));
   const failed = catalog?.indexes.filter(({ clash }) => clash !== undefined) ?? [];
-  return failed.map(({ prefix, fields, clash }) => {
+  return failed.map((index) => {
+    const { fields, clash } = index;
     const [cause, remedy] = clash?.[1] === ""
       ? [`too many combinations in ${shown(clash[0])}`, "change that key"]
       : ["duplicate values", "remove the duplicates"];
-    return `the unique index on ${shown(fields)} of ${shown(userKeyOf(prefix))} has ${cause}, ` +
+    return `the unique index on ${shown(fields)} of ${
+      shown(userKeyOf(spelledPrefix(index)))
+    } has ${cause}, ` +
       `so it is restored as failed and not enforced: ${remedy} and create it again`;
   });
 }

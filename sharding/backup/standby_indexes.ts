@@ -17,6 +17,7 @@ import { type Clock, latin1Bytes, Slices } from "../../storage/env/mod.ts";
 import {
   type Catalog,
   claimSpace,
+  coversKey,
   type DeclaredIndex,
   endOfPrefix,
   EntryKind,
@@ -100,6 +101,7 @@ export class StandbyIndexes {
     const range = { start: index.position, end: endOfPrefix(index.prefix), version };
     const next = await this.#visit(range, async (treeKey, { bytes }) => {
       if (batch.index.clash !== undefined || batch.owners.size >= batchClaimCount) return false;
+      if (!coversKey(index, treeKey)) return true;
       await this.#indexKey(batch, { key: userKeyOf(treeKey), envelope: bytes });
       return true;
     });

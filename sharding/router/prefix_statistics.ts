@@ -35,7 +35,8 @@ const countsKind: HolderKind<
       ...await countSample(sample, { countMax, slices: new Slices(clock) }),
       indexes: shard.replica.catalog.indexes
         .filter((index) =>
-          index.prefix === treeKeyOf(prefix) && index.wholeVersion > 0 &&
+          index.prefix === treeKeyOf(prefix) && index.tail === undefined &&
+          index.wholeVersion > 0 &&
           index.legacyRules === undefined && !foldsOf(index)[0]
         )
         .map((index) => [fieldText(fieldsOf(index)[0]), index.version]),

@@ -8,6 +8,7 @@ import type { Command } from "./commands/command.ts";
 import { hasNewForms } from "./commands/value_check.ts";
 import { needsProtocol20 } from "./documents/conditions.ts";
 import type { Query } from "./documents/language.ts";
+import { tailOf } from "./model/declarations.ts";
 import { ShardError } from "./model/errors.ts";
 
 /** Absent in a database that serves no clients. */
@@ -23,6 +24,9 @@ export function queryGate({ where, order }: Query, mark: Mark): ShardError | und
 /** As {@linkcode queryGate}, for a command. */
 export function commandGate(command: Command, mark: Mark): ShardError | undefined {
   if (isOpen(mark)) return undefined;
+  if (command.kind === "declare" && tailOf(command.declaration) !== undefined) {
+    return upgrading("an index on a pattern");
+  }
   const isNew = command.kind === "declare"
     ? command.declaration.action === "create_index" && ignoresCase(command.declaration)
     : command.kind === "transaction" &&
@@ -34,9 +38,9 @@ function isOpen(mark: Mark): boolean {
   return mark === undefined || mark.version >= 20;
 }
 
-function upgrading(): ShardError {
+function upgrading(feature: string = "parentheses, *= or nocase()"): ShardError {
   return new ShardError(
     "upgrading",
-    "Cannot use parentheses, *= or nocase() until the upgrade of the cluster is finalized",
+    `Cannot use ${feature} until the upgrade of the cluster is finalized`,
   );
 }

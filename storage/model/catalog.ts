@@ -6,7 +6,7 @@
  *
  * ```
  * count varint, each index:        version varint | prefix | fields | u8 1 if unique, 2 if that has failed
- *                                  (+ 64 if exact, + 16 with array paths)
+ *                                  (+ 64 if exact, + 16 with array paths, + 8 on a pattern) | + 8: tail
  *                                  | 2: two user keys | u8 fields with arrays
  *                                  | whole version varint | if that is 0: first key without entries
  * count varint, each partitioning: prefix | u8 unit | time to keep in microseconds varint, or 0
@@ -34,7 +34,12 @@ export type LegacyRules = "names" | "doubles";
 export interface DeclaredIndex {
   /** The commit that has declared it. It names the index in its entries. */
   readonly version: number;
+  /** Of an index on a pattern: the head (`index_patterns.ts`). */
   readonly prefix: string;
+  /** Set for an index on a pattern: the text after its wildcard segment. */
+  readonly tail?: string;
+  /** Set for one instance of such an index, which has the instance's prefix and no tail. Never in a catalog. */
+  readonly segment?: string;
   /** The text of its fields, as the state machine reads it. */
   readonly fields: string;
   readonly isUnique: boolean;
@@ -204,6 +209,18 @@ export function ignoresCase({ fields }: Pick<DeclaredIndex, "fields">): boolean 
   return fields.match(pathPattern)?.some((field) => foldedPattern.test(field)) === true;
 }
 
+/** The first byte of a declaration about an index on a pattern. On disk: never change. */
+export const patternDeclarationCode = 15;
+/** Marks an index on a pattern. On disk: never change. */
+const patternFlag = 0x08;
+
+/** Returns whether a catalog or its journal has an index on a pattern, which requires peer protocol 20. */
+export function hasPatternIndexes(catalog: Partial<Catalog> | undefined): boolean {
+  const { indexes = [], declarations = [] } = catalog ?? {};
+  return indexes.some(({ tail }) => tail !== undefined) ||
+    declarations.some(({ text }) => text.charCodeAt(0) === patternDeclarationCode);
+}
+
 /** Appends a catalog. */
 export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
   const { indexes, partitionings, drops, declarations = [] } = catalog;
@@ -213,7 +230,9 @@ export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
     out.latin1Prefixed(index.fields);
     const uniqueness = index.clash !== undefined ? 2 : index.isUnique ? 1 : 0;
     const { isExact, hasArrayPaths } = indexFlagsOf(index);
-    out.u8(uniqueness | (isExact ? exactIndexFlag : 0) | (hasArrayPaths ? arrayPathsFlag : 0));
+    const rules = (isExact ? exactIndexFlag : 0) | (hasArrayPaths ? arrayPathsFlag : 0);
+    out.u8(uniqueness | rules | (index.tail === undefined ? 0 : patternFlag));
+    if (index.tail !== undefined) out.latin1Prefixed(index.tail);
     for (const key of index.clash ?? []) out.latin1Prefixed(key);
     out.u8(index.arrayFields);
     out.varint(index.wholeVersion);
@@ -277,9 +296,10 @@ function decodeIndex(reader: ByteReader): DeclaredIndex {
   const text = () => reader.latin1Prefixed();
   const name = { version: reader.varint(), prefix: text(), fields: text() };
   const flags = reader.u8();
-  const uniqueness = flags & ~exactIndexFlag & ~arrayPathsFlag;
+  const uniqueness = flags & ~exactIndexFlag & ~arrayPathsFlag & ~patternFlag;
   const index = {
     ...name,
+    ...(flags & patternFlag) !== 0 && { tail: text() },
     isUnique: uniqueness > 0,
     ...uniqueness === 2 && { clash: [text(), text()] as const },
     arrayFields: reader.u8(),

@@ -42,3 +42,21 @@ export function instanceOf(
   if (partition === undefined || !key.startsWith(tail, partition.prefix.length)) return undefined;
   return { segment: partition.name, prefix: partition.prefix + tail };
 }
+
+/** Returns whether some key with a prefix is in an instance. */
+export function overlapsPattern({ head, tail }: PrefixPattern, prefix: string): boolean {
+  if (!prefix.startsWith(head)) return head.startsWith(prefix);
+  const partition = localPartitionOf({ prefix: head, unit: "segment" }, prefix);
+  if (partition === undefined) return prefix[head.length] !== "/";
+  const instance = partition.prefix + tail;
+  return instance.startsWith(prefix) || prefix.startsWith(instance);
+}
+
+/** For a key under the head but in no instance, returns a greater key up to which no instance has any. */
+export function seekInstance({ head, tail }: PrefixPattern, key: string): string {
+  const partition = localPartitionOf({ prefix: head, unit: "segment" }, key);
+  if (partition === undefined) return `${key}\0`;
+  const instance = partition.prefix + tail;
+  // "0" is the character after the slash.
+  return key < instance ? instance : `${head}${partition.name}0`;
+}

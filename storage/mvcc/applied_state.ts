@@ -22,6 +22,7 @@ import {
   hasCompoundUnique,
   hasExactIndexes,
   hasLinks,
+  hasPatternIndexes,
   hasWholeValueIndexes,
 } from "../model/catalog.ts";
 import type { ByteReader, ByteWriter } from "../env/mod.ts";
@@ -64,6 +65,7 @@ const formCatalogWithExactIndexes = 5;
 const formCatalogWithCompoundUnique = 6;
 const formCatalogWithArrayPaths = 7;
 const formCatalogWithWholeValues = 8;
+const formCatalogWithPatterns = 9;
 
 export function encodeAppliedState(state: AppliedState, out: ByteWriter): void {
   invariant(
@@ -106,7 +108,8 @@ export function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
   if (catalog === undefined) return;
   // So an older program says that it does not know the form.
   out.latin1Prefixed("");
-  if (hasWholeValueIndexes(catalog)) out.u8(formCatalogWithWholeValues);
+  if (hasPatternIndexes(catalog)) out.u8(formCatalogWithPatterns);
+  else if (hasWholeValueIndexes(catalog)) out.u8(formCatalogWithWholeValues);
   else if (hasArrayPathIndexes(catalog)) out.u8(formCatalogWithArrayPaths);
   else if (hasCompoundUnique(catalog)) out.u8(formCatalogWithCompoundUnique);
   else if (hasExactIndexes(catalog)) out.u8(formCatalogWithExactIndexes);
@@ -147,6 +150,7 @@ export function decodeHorizons(reader: ByteReader): Horizons {
         formCatalogWithCompoundUnique,
         formCatalogWithArrayPaths,
         formCatalogWithWholeValues,
+        formCatalogWithPatterns,
       ].includes(head.form);
     if (isCatalog) return { ...horizons, catalog: decodeCatalog(reader) };
     const rule = decodeRule(reader, head);

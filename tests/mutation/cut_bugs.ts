@@ -47,8 +47,8 @@ export const cutBugs: readonly PlantedBug[] = [
   {
     name: "a query examines the keys of others through a wider index",
     file: "sharding/shard/query/planner.ts",
-    find: "within === undefined || staysWithin(",
-    replace: "true || staysWithin(",
+    find: "confinement === undefined || isReadable(",
+    replace: "true || isReadable(",
     tests,
   },
   {

@@ -36,8 +36,8 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "an index serves keys outside its prefix",
     file: "sharding/shard/query/planner.ts",
-    find: "isWholeAt(index, at) && isUnder(index, keySpans)",
-    replace: "isWholeAt(index, at)",
+    find: ".map((index) => indexOver(index, keySpans))",
+    replace: "",
     tests: planner,
   },
   {

@@ -16,6 +16,7 @@
  */
 import {
   type Catalog,
+  coversKey,
   emptyCatalog,
   type FetchedRoute,
   getTimelineRecord,
@@ -131,7 +132,7 @@ export class StepImport {
     let writeCount = 0;
     const add = async (write: ImportedWrite): Promise<void> => {
       const treeKey = write.entry ?? treeKeyOf(write.key);
-      const indexCount = indexed.indexes.filter(({ prefix }) => treeKey.startsWith(prefix)).length;
+      const indexCount = indexed.indexes.filter((index) => coversKey(index, treeKey)).length;
       await imports.add(write, indexCount);
       for (const claim of claimWrites(enforced, write)) await imports.add(claim);
       if (write.version > cut) await changes?.add(write);

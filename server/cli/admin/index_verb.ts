@@ -54,7 +54,7 @@ export function defineIndex(command: Command, io: CliIo): void {
   const create = command
     .command("create")
     .description("create an index and wait for the build. The build continues after Ctrl-C")
-    .argument("<prefix>", rulePrefixHelp)
+    .argument("<prefix>", `${rulePrefixHelp}. With a * segment, each tenant is indexed separately`)
     .argument(
       "<fields...>",
       "1 to 4 fields: equality fields first, then the range or sort field",
@@ -66,6 +66,7 @@ export function defineIndex(command: Command, io: CliIo): void {
   withServer(create, [
     "index create city/ country lat",
     "index create user/ email --unique",
+    "index create 't/*/user/' email --unique",
     "index create seat/ flight row letter --unique",
   ]);
   create.action((prefix: string, fields: string[], options: IndexOptions) =>

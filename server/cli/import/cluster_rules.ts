@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { instanceOf, parsePattern } from "../../node/definitions.ts";
 import { CliError } from "../support/cli_error.ts";
 import { type Prefixed, prefixText } from "../support/key_argument.ts";
 import type { Indexes, Links, Policies, Quotas, Token, Upgrade } from "../support/responses.ts";
@@ -14,7 +15,7 @@ import { keyLabel } from "./changes.ts";
 export interface ClusterRules {
   readonly valueSizeBytesMax: number | undefined;
   /** The indexes that refuse JSON as text, if they have a named field. */
-  readonly indexes: readonly { readonly prefix: string; readonly fields: string }[];
+  readonly indexes: readonly { readonly fields: string; covers(key: string): boolean }[];
   /** Returns why a key can be neither written nor deleted. */
   whyReadOnly(key: string): string | undefined;
   /** Returns why a key can get no new value. */
@@ -68,7 +69,13 @@ async function readIndexes(
   if (indexes.length === 0) return [];
   const { protocol } = await client.json<Upgrade>("/v1/admin/upgrade", request);
   return indexes.filter(({ state }) => protocol >= 20 && state !== "failed")
-    .map((index) => ({ prefix: prefixOf(index), fields: index.fields }));
+    .map((index) => {
+      const prefix = prefixOf(index);
+      const pattern = index.pattern ? parsePattern(prefix) : undefined;
+      const covers = (key: string): boolean =>
+        pattern === undefined ? key.startsWith(prefix) : instanceOf(pattern, key) !== undefined;
+      return { fields: index.fields, covers };
+    });
 }
 
 /** Returns a function that names the home of a key, if that is another cluster. */

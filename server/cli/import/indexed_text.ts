@@ -27,7 +27,7 @@ export async function indexedTextAmong(
   { indexes, client }: Pick<ClusterRules, "indexes"> & { readonly client: ServerCalls },
 ): Promise<SetChange[]> {
   const suspects = changes.filter(({ id, operation: { contentType, valueBase64 } }) =>
-    indexes.some(({ prefix }) => id.startsWith(prefix)) &&
+    indexes.some((index) => index.covers(id)) &&
     !(contentType === "application/json" && documentStart.test(valueBase64))
   );
   if (suspects.length === 0) return [];
@@ -38,7 +38,7 @@ export async function indexedTextAmong(
     )
   );
   const found = suspects.filter(({ id, operation: { contentType, valueBase64 } }) =>
-    reading.some(({ prefix }) => id.startsWith(prefix)) &&
+    reading.some((index) => index.covers(id)) &&
     holdsTextObject(id, { contentType, bytes: Buffer.from(valueBase64, "base64") })
   );
   // A value from before the index may be written again.

@@ -17,7 +17,7 @@
  * @module
  */
 import { coverageMark, UnknownFormatError } from "../../../storage/env/mod.ts";
-import { endOfPrefix } from "../../../storage/mod.ts";
+import { coversKey, endOfPrefix } from "../../../storage/mod.ts";
 import { indexOfVersion, isBeingBuilt } from "../model/declarations.ts";
 import { noKeys, skippedPerStep } from "./footprint.ts";
 import { addFreeClaims, readForBuild } from "../indexes/claims.ts";
@@ -33,7 +33,7 @@ export interface Build {
   readonly indexVersion: number;
   /** The step does nothing unless the index is at this position. */
   readonly position: string;
-  /** The leader has found no key from `position` up to this one. Those that came since have their entries. */
+  /** The leader has found no covered key from `position` up to this one. Those that came since have their entries. */
   readonly start: string;
   /** The tree key before which the step ends, at the latest. */
   readonly end: string;
@@ -100,6 +100,7 @@ export const build: CommandKind<Build> = {
         }
         const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
         sizeBytes += envelope.length;
+        if (!coversKey(index, cursor.key)) continue;
         if (step.takesClaims) {
           const value = yield* readForBuild(index, key, envelope);
           if (commit.isShared || !addFreeClaims(owners, value, commit)) {

@@ -7,7 +7,14 @@
  * @module
  */
 import { latin1Bytes, latin1Decode, type Random } from "../../../storage/env/mod.ts";
-import { type Catalog, keySizeBytesMax, standingDrops } from "../../../storage/mod.ts";
+import {
+  type Catalog,
+  coversAnyOf,
+  type IndexScope,
+  keySizeBytesMax,
+  spelledPrefix,
+  standingDrops,
+} from "../../../storage/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import type { Commit } from "./commit.ts";
 import {
@@ -19,12 +26,13 @@ import {
   encodeDeclaration,
   isDropDue,
   isUpgradeStepDue,
+  tailOf,
   visibleIndexes,
   withDeclaration,
 } from "../model/declarations.ts";
 import { noKeys } from "./footprint.ts";
 import { prefixRange, treeKeyOf, userKeyOf } from "../model/key_codec.ts";
-import { type LinkSettings, overlaps } from "../conflicts/settings.ts";
+import { type LinkSettings } from "../conflicts/settings.ts";
 import { parseIndexFields, QuerySyntaxError } from "../documents/language.ts";
 import { identitySizeBytes, type RequestIdentity } from "../model/request_memory.ts";
 import {
@@ -164,7 +172,8 @@ function refusalBesideLinks(
   const { action, prefix } = declaration;
   const isAgainst = action === "drop" || action === "set_partitions" ||
     (action === "create_index" && declaration.isUnique);
-  const key = isAgainst ? links?.prefixes.find((linked) => overlaps(linked, prefix)) : undefined;
+  const scope = { prefix, tail: tailOf(declaration) };
+  const key = isAgainst ? links?.prefixes.find((linked) => coversAnyOf(scope, linked)) : undefined;
   return key === undefined ? undefined : { outcome: "refused", reason: "linked", key };
 }
 
@@ -173,19 +182,21 @@ export function refusalOfPrefixes(
   prefixes: readonly string[],
   { indexes, partitionings }: Catalog,
 ): CommandResult | undefined {
-  const isMet = ({ prefix }: { readonly prefix: string }) =>
-    prefixes.some((linked) => overlaps(linked, userKeyOf(prefix)));
+  const isMet = (scope: IndexScope) =>
+    prefixes.some((linked) => coversAnyOf(scope, treeKeyOf(linked)));
   const index = indexes.find((one) => one.isUnique && isMet(one));
   const found = index ?? partitionings.find(isMet);
   const reason = index === undefined ? "partitioned" : "indexed_unique";
-  return found && { outcome: "refused", reason, key: userKeyOf(found.prefix) };
+  return found && { outcome: "refused", reason, key: userKeyOf(spelledPrefix(found)) };
 }
 
 /** Says why no catalog can have a declaration; undefined if one can. */
 export function whyInvalid(declaration: Declaration): string | undefined {
   const isDrop = declaration.action === "drop" || declaration.action === "replay_drop";
   const sizeBytesMax = isDrop ? keySizeBytesMax : rulePrefixSizeBytesMax;
-  if (declaration.prefix.length > sizeBytesMax) {
+  if (
+    spelledPrefix({ prefix: declaration.prefix, tail: tailOf(declaration) }).length > sizeBytesMax
+  ) {
     return `a prefix is limited to ${sizeBytesMax} bytes`;
   }
   if (declaration.action === "set_partitions") {

@@ -13,7 +13,7 @@
  * @module
  */
 import { type Steps } from "../../../storage/env/mod.ts";
-import { type Catalog, endOfPrefix } from "../../../storage/mod.ts";
+import { type Catalog, coversKey, endOfPrefix } from "../../../storage/mod.ts";
 import type { Commit } from "./commit.ts";
 import { declaredCountMax } from "../model/declarations.ts";
 import type { Footprint } from "./footprint.ts";
@@ -41,8 +41,9 @@ export function entryShareOf(
   { reads, writes, range, claims }: Footprint,
 ): number {
   let pairCount = 0;
-  for (const { prefix } of catalog.indexes) {
-    for (const key of writes) if (treeKeyOf(key).startsWith(prefix)) pairCount++;
+  for (const index of catalog.indexes) {
+    const { prefix } = index;
+    for (const key of writes) if (coversKey(index, treeKeyOf(key))) pairCount++;
     if (range === undefined) continue;
     const { start, end } = treeRange(range);
     if (start < endOfPrefix(prefix) && prefix < end) pairCount += range.keyCountMax;
@@ -90,7 +91,7 @@ export function* overloadOf(
   let loadBytes = 0;
   let count = 0;
   for (const [key, written] of writes) {
-    let own = indexes.filter(({ prefix }) => treeKeyOf(key).startsWith(prefix));
+    let own = indexes.filter((index) => coversKey(index, treeKeyOf(key)));
     const stored = own.length === 0 ? undefined : commit.get(key)?.bytes;
     if (stored !== undefined && released?.has(key)) {
       own = expandedIndexes(store, own, { key, envelope: stored, version });

@@ -10,6 +10,7 @@
  *
  * @module
  */
+import { coversKey } from "../../../storage/mod.ts";
 import { ByteWriter, type Steps } from "../../../storage/env/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { decodeUserKey, treeKeyOf } from "../model/key_codec.ts";
@@ -83,8 +84,8 @@ export const resolve: ClientCommandKind<Resolve> = {
     if (refusal?.outcome === "refused" && refusal.reason === "not_home") return refusal;
     const taken = take === "lost" ? takenValue(lost, view) : view.envelope;
     // Only after its link was removed. This command takes no claims.
-    const isUnique = catalog.indexes.some(({ isUnique, prefix }) =>
-      isUnique && treeKeyOf(key).startsWith(prefix)
+    const isUnique = catalog.indexes.some((index) =>
+      index.isUnique && coversKey(index, treeKeyOf(key))
     );
     if (isUnique && take === "lost" && taken !== undefined) {
       const reason = "the key has a unique index; write the value, and dismiss the conflict";

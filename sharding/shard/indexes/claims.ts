@@ -37,7 +37,7 @@ import {
   StepMeter,
   type Steps,
 } from "../../../storage/env/mod.ts";
-import { type Catalog, claimSpace, type DeclaredIndex } from "../../../storage/mod.ts";
+import { type Catalog, claimSpace, coversKey, type DeclaredIndex } from "../../../storage/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { endOfBuild, isAtEnd, isBeingBuilt, isBuiltFor } from "../model/declarations.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
@@ -90,7 +90,7 @@ const oversizedNames = new WeakMap<DeclaredIndex, string>();
 
 /** Tells whether a key takes claims in an index. */
 function isClaiming(index: DeclaredIndex, key: string): boolean {
-  return index.isUnique && index.clash === undefined && treeKeyOf(key).startsWith(index.prefix);
+  return index.isUnique && index.clash === undefined && coversKey(index, treeKeyOf(key));
 }
 
 /** Tells whether one of some keys takes claims. */

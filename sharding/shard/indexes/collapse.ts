@@ -11,7 +11,7 @@
  * @module
  */
 import type { Steps } from "../../../storage/env/mod.ts";
-import { type DeclaredIndex, EntryKind } from "../../../storage/mod.ts";
+import { coversKey, type DeclaredIndex, EntryKind } from "../../../storage/mod.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
 import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
 import { leaseOf, valueBodyStart, valueExpiry } from "../model/value.ts";
@@ -56,7 +56,7 @@ export function expandedIndexes(
   state: KeyState,
 ): DeclaredIndex[] {
   const treeKey = treeKeyOf(state.key);
-  return indexes.filter((one) => treeKey.startsWith(one.prefix) && !isCollapsed(store, one, state));
+  return indexes.filter((one) => coversKey(one, treeKey) && !isCollapsed(store, one, state));
 }
 
 /** Reads what a write of a key or a step of a build will read: its value, and whether it is collapsed. */

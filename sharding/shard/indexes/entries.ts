@@ -2,7 +2,7 @@
  * The entries that a key has in an index.
  *
  * ```
- * tree key: "i" | version of the index, 8 bytes big-endian | a value for each field | 0 | user key
+ * tree key: "i" | version of the index, 8 bytes big-endian | [segment] | a value for each field | 0 | user key
  * value:    u8 bit 0 the key has other entries too, bit 1 collapsed, bit 6 an expiry follows | [u64 expiry of the key's value]
  *
  * a value:  "1" false | "2" true | "3" number, 10 bytes of 7 bits | "4" text, 1 | "5" none
@@ -19,16 +19,23 @@
  * key with a long text, long arrays, or many or large combinations is **odd**: it has one entry with "0" in place of
  * all values. Every use of the index reads those too.
  *
+ * In an index on a pattern, the segment (`encodeSegment`) keeps the entries of each instance together. A key there also
+ * has an **array marker** for each field in which it has several values: an entry with one byte from "!" to "$" in
+ * place of all values. So the planner knows the arrays of one instance, whatever the others have.
+ *
  * Invariant: the entries depend on the index, the key and its value only, unless they are collapsed (`collapse.ts`).
  * On disk: never change them.
  *
  * @module
  */
+import { treeKeyOf } from "../model/key_codec.ts";
 import { setU64 } from "../../../storage/env/mod.ts";
 import {
   type DeclaredIndex,
+  encodeSegment,
   indexFlagsOf,
   indexPrefix,
+  instanceOf,
   keySizeBytesMax,
 } from "../../../storage/mod.ts";
 import {
@@ -83,6 +90,7 @@ interface Layout {
 
 const numberLength = 11;
 const offsetTag = "6";
+const firstArrayMarker = 0x21;
 const layoutCountMax = 1_024;
 const layouts = new Map<number, Layout>();
 const bits = new DataView(new ArrayBuffer(8));
@@ -108,9 +116,25 @@ export function fieldNamesOf(index: DeclaredIndex): readonly string[] {
   return layoutOf(index).names;
 }
 
-/** Returns the start of all entries of an index. */
+/** Returns the start of all entries of an index, or of one instance of it. */
 export function headOf(index: DeclaredIndex): string {
-  return layoutOf(index).start;
+  const { start } = layoutOf(index);
+  return index.segment === undefined ? start : start + encodeSegment(index.segment);
+}
+
+/** Returns the segment of a key in an index on a pattern; undefined in any other index. */
+export function segmentOf({ prefix, tail }: DeclaredIndex, key: string): string | undefined {
+  return tail === undefined ? tail : instanceOf({ head: prefix, tail }, treeKeyOf(key))?.segment;
+}
+
+/** Returns the start of the array markers of one field. @param head Of an instance. */
+export function arrayMarkerPrefix(head: string, place: number): string {
+  return head + String.fromCharCode(firstArrayMarker + place);
+}
+
+function headOfKey(index: DeclaredIndex, key: string): string {
+  const segment = segmentOf(index, key);
+  return segment === undefined ? headOf(index) : headOf(index) + encodeSegment(segment);
 }
 
 function layoutOf(index: DeclaredIndex): Layout {
@@ -142,14 +166,15 @@ export function documentIn(
   return queriedValueOf(body, valueContentType(source, start, end));
 }
 
-/** Returns the entries of a key that has a value. */
+/** Returns the entries of a key that has a value, and that the index covers. */
 export function entriesOf(
   index: DeclaredIndex,
   key: string,
   parsed: Document | undefined,
 ): KeyEntries {
   const document = documentFor(index, parsed);
-  const { start, fields, folds } = layoutOf(index);
+  const { fields, folds } = layoutOf(index);
+  const start = headOfKey(index, key);
   let heads = [start];
   let arrayFields = 0;
   for (let place = 0; place < fields.length; place++) {
@@ -169,13 +194,18 @@ export function entriesOf(
   }
   const sizeBytes = heads.reduce((sum, head) => sum + head.length + 1 + key.length, 0);
   if (sizeBytes > entriesSizeBytesMax) return oddEntries(start, key);
+  if (arrayFields !== 0 && index.tail !== undefined) {
+    for (const place of fields.keys()) {
+      if (arrayFields >> place & 1) heads.push(arrayMarkerPrefix(start, place));
+    }
+  }
   // A join gives a flat string. The memtable compares it often.
   return { keys: heads.map((head) => [head, key].join("\0")), arrayFields };
 }
 
 /** Returns the one entry of a collapsed key. */
 export function collapsedEntriesOf(index: DeclaredIndex, key: string): KeyEntries {
-  return { ...oddEntries(headOf(index), key), isCollapsed: true };
+  return { ...oddEntries(headOfKey(index, key), key), isCollapsed: true };
 }
 
 function oddEntries(start: string, key: string): KeyEntries {

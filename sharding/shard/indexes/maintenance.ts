@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { type Catalog, type DeclaredIndex, EntryKind } from "../../../storage/mod.ts";
+import { type Catalog, coversKey, type DeclaredIndex, EntryKind } from "../../../storage/mod.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
 import type { Document } from "../documents/fields.ts";
 import type { ReplicaStore } from "../model/replica_store.ts";
@@ -41,9 +41,9 @@ interface Indexed {
 const noBytes = new Uint8Array(0);
 const noEntries: KeyEntries = { keys: [], arrayFields: 0 };
 
-/** Tells whether an index has a tree key under its prefix. */
+/** Tells whether an index covers a tree key. */
 export function isIndexed({ indexes }: Catalog, treeKey: string): boolean {
-  return indexes.some(({ prefix }) => treeKey.startsWith(prefix));
+  return indexes.some((index) => coversKey(index, treeKey));
 }
 
 /**
@@ -66,7 +66,7 @@ export function indexWrite(store: ReplicaStore, catalog: Catalog, write: KeyWrit
   const after = indexed(envelope);
   let changed = catalog;
   for (const index of catalog.indexes) {
-    if (!treeKey.startsWith(index.prefix)) continue;
+    if (!coversKey(index, treeKey)) continue;
     const collapsed = expanded?.includes(index) === false && collapsedEntriesOf(index, key);
     const old = collapsed || entriesIn(index, key, before);
     const entries = collapsed && staysAttached ? collapsed : entriesIn(index, key, after);

@@ -7,7 +7,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import type { Catalog, DeclaredIndex } from "../../../storage/mod.ts";
+import { type Catalog, coversKey, type DeclaredIndex } from "../../../storage/mod.ts";
 import { documentForm, isWholeValue, jsonOf } from "../documents/fields.ts";
 import { textStart } from "../documents/json_grammar.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
@@ -45,7 +45,7 @@ export function escapesIndexes(key: string, envelope: Uint8Array, state: State):
 export function hasFieldIndex(key: string, { indexes }: Catalog): boolean {
   const treeKey = treeKeyOf(key);
   return indexes.some((index) =>
-    index.clash === undefined && treeKey.startsWith(index.prefix) && hasNamedField(index)
+    index.clash === undefined && coversKey(index, treeKey) && hasNamedField(index)
   );
 }
 

@@ -6,6 +6,8 @@
  * `claims.ts` never grants. An index with array paths combines the fields of one array only within each element
  * (`paired_values.ts`).
  *
+ * In an index on a pattern each text includes the segment, so values are unique within each instance.
+ *
  * On disk: never change the texts or the limit.
  *
  * @module
@@ -23,7 +25,7 @@ import {
 } from "../documents/fields.ts";
 import { documentFor } from "../legacy/index_rules.ts";
 import { withoutStamp } from "../model/key_codec.ts";
-import { fieldsOf, foldsOf, isPaired } from "./entries.ts";
+import { fieldsOf, foldsOf, isPaired, segmentOf } from "./entries.ts";
 import { type Combination, pairedCombinations } from "./paired_values.ts";
 
 /** Most combinations of one key, if more than one of the fields has several values. */
@@ -41,6 +43,8 @@ export function* uniqueTexts(
   document: Document | undefined,
 ): Steps<string[]> {
   const meter = new StepMeter();
+  const segment = segmentOf(index, key);
+  const scope = segment === undefined ? index.version : `${index.version}/${partOf(segment)}`;
   if (isPaired(index)) {
     const combinations = yield* combinationsOf(index, key, document);
     if (combinations === undefined) return [oversizedText(index)];
@@ -49,7 +53,7 @@ export function* uniqueTexts(
     const texts: string[] = [];
     for (const values of combinations) {
       for (const value of values) if (!parts.has(value)) parts.set(value, partOf(value));
-      texts.push(`${index.version} tuple ${values.map((value) => parts.get(value)).join(" ")}`);
+      texts.push(`${scope} tuple ${values.map((value) => parts.get(value)).join(" ")}`);
       if (meter.isDue()) yield;
     }
     return texts;
@@ -58,7 +62,7 @@ export function* uniqueTexts(
   if (lists.length === 1) {
     const texts: string[] = [];
     for (const value of lists[0]) {
-      texts.push(`${index.version} ${typeof value} ${value}`);
+      texts.push(`${scope} ${typeof value} ${value}`);
       if (meter.isDue()) yield;
     }
     return texts;
@@ -68,7 +72,7 @@ export function* uniqueTexts(
   if (count > combinationCountMax && lists.every(({ length }) => length < count)) {
     return [oversizedText(index)];
   }
-  let texts = [`${index.version} tuple`];
+  let texts = [`${scope} tuple`];
   for (const values of lists) {
     const longer: string[] = [];
     for (const value of values) {

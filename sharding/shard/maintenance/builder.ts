@@ -19,7 +19,14 @@ import {
   type Logger,
   raceWindow,
 } from "../../../storage/env/mod.ts";
-import { type DeclaredIndex, endOfPrefix, ReadTask } from "../../../storage/mod.ts";
+import {
+  coversKey,
+  type DeclaredIndex,
+  endOfPrefix,
+  ReadTask,
+  seekInstance,
+  spelledPrefix,
+} from "../../../storage/mod.ts";
 import { encodeCommand } from "../commands/command.ts";
 import { type Build, claimingStepVersion } from "../commands/build.ts";
 import type { Database } from "../api/database.ts";
@@ -43,6 +50,7 @@ import { probeIndexed } from "../indexes/collapse.ts";
 import { hasNamedField, isTextObject } from "../indexes/text_objects.ts";
 import { isFirstBuild } from "../model/catalog_journal.ts";
 import { leaseOf } from "../model/value.ts";
+import type { StoreCursor } from "../model/replica_store.ts";
 import { isWriteFenced } from "../model/write_fence.ts";
 
 /** Dependencies of an {@linkcode IndexBuilder}. */
@@ -95,6 +103,8 @@ const stepTakerCountMax = 16 * stepClaimCountMax;
 /** A step ends after this many deleted keys in a row. */
 const passedPerLook = 64;
 const looksPerTurn = 32;
+/** Seeks for the next instance of a pattern, after which a step records the progress. */
+const seekCountMax = 4_096;
 const proposalMsMax = 10_000;
 /** Time before the next attempt, after a lock and after a failure. */
 const lockedMs = 20;
@@ -119,7 +129,8 @@ export class IndexBuilder {
   get job(): JobState {
     const index = this.#unbuilt;
     const failed = this.#config.replica.catalog.indexes.find(({ clash }) => clash !== undefined);
-    const duplicate = failed && `a unique index on ${JSON.stringify(userKeyOf(failed.prefix))} ` +
+    const duplicate = failed &&
+      `a unique index on ${JSON.stringify(userKeyOf(spelledPrefix(failed)))} ` +
         "has duplicate values, or values that it cannot read; see `ankylo index list`";
     if (index === undefined) return { failure: duplicate };
     // At its end it waits for other shards, which report for themselves.
@@ -236,28 +247,25 @@ export class IndexBuilder {
     takers: ClaimNote[],
   ): Promise<Build | TextObject | undefined> {
     const { version, prefix, position } = index;
-    const { replica, clock, stepKeyCount } = this.#config;
+    const { replica, stepKeyCount } = this.#config;
     const keyCountMax = this.#isIdle ? stepKeyCount : Math.min(stepKeyCount, busyStepKeyCountMax);
     const stepSizeBytesMax = this.#isIdle ? idleStepSizeBytes : busyStepSizeBytes;
     const limit = endOfPrefix(prefix);
     // An index that is rebuilt, as after a restore, accepts the values that it had.
     const refusesText = index.isUnique && hasNamedField(index) &&
       isFirstBuild(replica.catalog, index);
+    const first = index.tail === undefined ? position : await this.#nextCoveredKey(index);
+    if (first === undefined) return undefined;
     using task = new ReadTask();
     const attached: string[] = [];
     const values: BuiltValue[] = [];
     let claimCount = 0;
     const cursor = replica.store.cursor({
-      ...{ start: position, end: limit, pauseAfterCount: passedPerLook, task },
+      ...{ start: first, end: limit, pauseAfterCount: passedPerLook, task },
       version: replica.lastVersion,
     });
     try {
-      for (let count = 1; cursor.isPaused; count++) {
-        if (task.isWaiting) await task.pause();
-        if (count % looksPerTurn === 0) await clock.yield();
-        if (this.#stop.signal.aborted) return undefined;
-        cursor.resume();
-      }
+      if (cursor.isPaused && !await this.#resume(cursor, task)) return undefined;
       const start = cursor.isValid ? cursor.key : limit;
       let end = limit;
       let sizeBytes = 0;
@@ -268,7 +276,7 @@ export class IndexBuilder {
         if (leaseOf(cursor.source, cursor.valueStart, cursor.valueEnd) !== undefined) {
           attached.push(userKeyOf(cursor.key));
         }
-        if (index.isUnique) {
+        if (index.isUnique && coversKey(index, cursor.key)) {
           const key = userKeyOf(cursor.key);
           const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
           if (refusesText && isTextObject(key, envelope)) return { kind: "text_object", key };
@@ -310,6 +318,42 @@ export class IndexBuilder {
     } finally {
       cursor.close();
     }
+  }
+
+  /**
+   * Returns the position, moved past the keys that are in no instance of a pattern; undefined if the builder has
+   * stopped. @throws {StorageError}
+   */
+  async #nextCoveredKey(index: DeclaredIndex): Promise<string | undefined> {
+    const { prefix: head, tail = "", position } = index;
+    const { replica, clock } = this.#config;
+    const end = endOfPrefix(head);
+    let start = position;
+    for (let count = 1; count <= seekCountMax; count++) {
+      using task = new ReadTask();
+      const range = { start, end, version: replica.lastVersion };
+      const cursor = replica.store.cursor({ ...range, pauseAfterCount: passedPerLook, task });
+      try {
+        if (!await this.#resume(cursor, task)) return undefined;
+        if (!cursor.isValid || coversKey(index, cursor.key)) break;
+        start = seekInstance({ head, tail }, cursor.key);
+      } finally {
+        cursor.close();
+      }
+      if (count % looksPerTurn === 0) await clock.yield();
+    }
+    return start;
+  }
+
+  /** Resumes a cursor until it is on a key or at its end. Returns false if the builder has stopped. */
+  async #resume(cursor: StoreCursor, task: ReadTask): Promise<boolean> {
+    for (let count = 1; cursor.isPaused; count++) {
+      if (task.isWaiting) await task.pause();
+      if (count % looksPerTurn === 0) await this.#config.clock.yield();
+      if (this.#stop.signal.aborted) return false;
+      cursor.resume();
+    }
+    return true;
   }
 
   /** Tells whether a step can take the claims of some values itself. @throws {StorageError} */

@@ -1,7 +1,7 @@
 /**
  * Compares the indexes of a shard with its keys, at one version. It changes nothing.
  *
- * 1. For each index: every key under its prefix has its entries, with the right expiry and flag. While the index is
+ * 1. For each index: every key that it covers has its entries, with the right expiry and flag. While the index is
  *    being built, keys from its position on may lack them.
  * 2. Every entry is one that the value of its key gives.
  * 3. Every key of a unique index has its claims (`claim_check.ts`).
@@ -14,6 +14,7 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import {
+  coversKey,
   type DeclaredIndex,
   endOfPrefix,
   indexedKeyOf,
@@ -118,11 +119,10 @@ export async function checkIndexes(
     report.shardCount++;
     using check = new ShardCheck(replica, clock);
     for (const index of check.indexes) {
-      report.keyCount += await check.walk(
-        index.prefix,
-        (entry) => check.faultOfKey(index, entry),
-        visit,
-      );
+      await check.walk(index.prefix, (entry) => check.faultOfKey(index, entry), (fault, entry) => {
+        if (coversKey(index, entry.key)) report.keyCount++;
+        visit(fault, entry);
+      });
     }
     report.entryCount += await check.walk(indexSpace, ({ key }) => check.faultOfEntry(key), visit);
     for await (const found of readSpan ? claimFaults(replica, readSpan) : []) {
@@ -189,6 +189,7 @@ class ShardCheck implements Disposable {
   }
 
   faultOfKey(index: DeclaredIndex, cursor: CursorEntry): IndexFault | undefined {
+    if (!coversKey(index, cursor.key)) return undefined;
     const key = userKeyOf(cursor.key);
     const seen = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
     if (this.#difference(index, key, seen) === undefined) return undefined;
@@ -202,7 +203,7 @@ class ShardCheck implements Disposable {
     const index = this.#byStart.get(start);
     const key = indexedKeyOf(entry);
     const treeKey = treeKeyOf(key);
-    if (index !== undefined && treeKey.startsWith(index.prefix)) {
+    if (index !== undefined && coversKey(index, treeKey)) {
       const envelope = this.#get(treeKey);
       const entries = envelope && this.#entriesOf(index, key, envelope);
       if (entries?.keys.includes(entry)) return undefined;

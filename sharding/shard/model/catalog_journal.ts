@@ -21,6 +21,7 @@ import {
   decodeDeclaration,
   encodeDeclaration,
   journaledAs,
+  tailOf,
   visibleIndexes,
   withDeclaration,
 } from "./declarations.ts";
@@ -84,7 +85,8 @@ export function shortened(journal: readonly Declared[], horizon: number): readon
     if (declared.version > horizon) break;
     const declaration = declarationOf(declared);
     const { action, prefix } = declaration;
-    const subject = JSON.stringify([prefix, "fields" in declaration ? declaration.fields : null]);
+    const fields = "fields" in declaration ? declaration.fields : null;
+    const subject = JSON.stringify([prefix, tailOf(declaration), fields]);
     // An index may be upgraded twice, and the first successor is then the one that the second replaces.
     const successors = [`exact ${subject}`, `paths ${subject}`];
     const successor = successors[declaresArrayPaths(declaration) ? 1 : 0];

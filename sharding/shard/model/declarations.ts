@@ -2,6 +2,7 @@
  * Declarations: the changes of a catalog (`storage/model/catalog.ts`) that operators order. All functions are pure.
  *
  * ```
+ * [for an index on a pattern, whose head is the prefix: u8 15 | varint length, tail]
  * u8 action, + 64 for an exact index (0 and 8; always for 10 and 11) or exact links (6),
  *    + 32 for a unique index with several fields (0 and 8), + 16 for an index with array paths (0, 8, 10 and 11)
  *    | varint length, prefix of tree keys
@@ -45,6 +46,7 @@ import {
   type IndexDefinition,
   indexFlagsOf,
   indexPrefix,
+  type IndexScope,
   isCompoundUnique,
   type LocalPartition,
   localPartitionEndMs,
@@ -53,6 +55,7 @@ import {
   namesWholeValue,
   type Partitioning,
   partitionUnits,
+  patternDeclarationCode,
   wholeValueFlag,
   withIndexFlags,
 } from "../../../storage/mod.ts";
@@ -66,13 +69,16 @@ interface UpgradeStep {
   readonly hasArrayPaths?: boolean;
 }
 
+/** The name of an index: its prefix or pattern, and its fields. */
+export type IndexName = IndexScope & Pick<DeclaredIndex, "fields">;
+
 /** A change of the catalog, for the user keys under a prefix. */
 export type Declaration =
   & { readonly prefix: string }
   & (
     /** The fields are a text of `indexFieldsText`. */
-    | { readonly action: "create_index" } & IndexDefinition
-    | { readonly action: "drop_index"; readonly fields: string }
+    | { readonly action: "create_index" } & IndexName & IndexDefinition
+    | { readonly action: "drop_index" } & IndexName
     | { readonly action: "set_partitions" } & Omit<Partitioning, "prefix">
     | { readonly action: "unset_partitions" }
     /**
@@ -81,14 +87,15 @@ export type Declaration =
      */
     | { readonly action: "drop"; readonly foundAt?: number }
     /** Makes a unique index whole, or has it fail. Only the first one counts. */
-    | { readonly action: "end_build"; readonly fields: string; readonly indexVersion: number }
+    | { readonly action: "end_build"; readonly indexVersion: number }
+      & IndexName
       & Pick<DeclaredIndex, "clash">
     /** Replaces the settings of links, if they have the version `before`. They are JSON (`conflicts/settings.ts`). */
     | { readonly action: "set_links"; readonly before: number; readonly settings: string }
     /** Sets or removes a retention rule. Rules are kept beside the catalog, and are not journaled. */
     | { readonly action: "set_retention"; readonly rule: RetentionTerm | undefined }
     /** Drops an index in the shards that have it, and creates it in all. It is journaled as these two. */
-    | { readonly action: "rebuild_index" } & IndexDefinition
+    | { readonly action: "rebuild_index" } & IndexName & IndexDefinition
     /** Applies an earlier drop, at its original version, in the shards that have missed it. */
     | { readonly action: "replay_drop"; readonly droppedAt: number }
     /** Adds a successor with the next newer rules to an index, replacing a failed one (`legacy/index_upgrader.ts`). */
@@ -147,8 +154,18 @@ function declaresWholeValue(declaration: Declaration): boolean {
   return "fields" in declaration && namesWholeValue(declaration);
 }
 
+/** Returns the tail of a declaration about an index on a pattern; undefined for all others. */
+export function tailOf(declaration: Declaration): string | undefined {
+  return "fields" in declaration && "tail" in declaration ? declaration.tail : undefined;
+}
+
 /** Appends a declaration. */
 export function encodeDeclaration(out: ByteWriter, declaration: Declaration): void {
+  const tail = tailOf(declaration);
+  if (tail !== undefined) {
+    out.u8(patternDeclarationCode);
+    out.latin1Prefixed(tail);
+  }
   out.u8(
     actions.indexOf(declaration.action) | (isExactDeclaration(declaration) ? exactIndexFlag : 0) |
       (declaresCompoundUnique(declaration) ? compoundUniqueFlag : 0) |
@@ -182,6 +199,19 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
 /** Reads a declaration. @throws {MalformedBytesError} */
 export function decodeDeclaration(reader: ByteReader): Declaration {
   const code = reader.u8();
+  if (code !== patternDeclarationCode) return decodeAction(reader, code);
+  const tail = reader.latin1Prefixed();
+  const declaration = decodeAction(reader, reader.u8());
+  const { action } = declaration;
+  if (createsIndex(declaration) || action === "drop_index" || action === "end_build") {
+    return { ...declaration, tail };
+  }
+  throw new UnknownFormatError(
+    `A declaration has a pattern for ${action}, which requires a newer release`,
+  );
+}
+
+function decodeAction(reader: ByteReader, code: number): Declaration {
   const action = actions.at(
     code & ~exactIndexFlag & ~compoundUniqueFlag & ~arrayPathsFlag & ~wholeValueFlag,
   );
@@ -253,9 +283,14 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
 /** Returns the index of a prefix of user keys over some fields; undefined if there is none. */
 export function findIndex(
   { indexes }: Catalog,
-  { prefix, fields }: { readonly prefix: string; readonly fields: string },
+  { prefix, tail, fields }: IndexName,
 ): DeclaredIndex | undefined {
-  return indexes.find((index) => index.prefix === treeKeyOf(prefix) && index.fields === fields);
+  return indexes.find((index) => isSameName(index, { prefix: treeKeyOf(prefix), tail, fields }));
+}
+
+/** Returns the name by which declarations refer to an index. */
+export function nameOfIndex({ prefix, tail, fields }: DeclaredIndex): IndexName {
+  return { prefix: userKeyOf(prefix), ...tail !== undefined && { tail }, fields };
 }
 
 /** Returns the index that was declared at a version; undefined if it was dropped. */
@@ -330,9 +365,9 @@ export function isBuiltFor({ wholeVersion, position }: DeclaredIndex, key: strin
 
 /** Returns the declaration that makes a unique index whole. */
 export function endOfBuild(
-  { prefix, fields, version }: DeclaredIndex,
+  index: DeclaredIndex,
 ): Extract<Declaration, { action: "end_build" }> {
-  return { action: "end_build", prefix: userKeyOf(prefix), fields, indexVersion: version };
+  return { action: "end_build", ...nameOfIndex(index), indexVersion: index.version };
 }
 
 /** Returns a catalog after a declaration that commits at a version; the same object if nothing changes. */
@@ -342,6 +377,7 @@ export function withDeclaration(
   version: number,
 ): Catalog {
   const prefix = treeKeyOf(declaration.prefix);
+  const tail = tailOf(declaration);
   const { indexes, partitionings, drops } = catalog;
   const others = partitionings.filter((one) => one.prefix !== prefix);
   switch (declaration.action) {
@@ -353,12 +389,13 @@ export function withDeclaration(
       }
       // An upgrade does not require the legacy index here: a shortened journal no longer has it.
       const failed = indexes.filter((one) =>
-        generationOf(one) >= declaredGeneration(declaration) && isSameName(one, { prefix, fields })
+        generationOf(one) >= declaredGeneration(declaration) &&
+        isSameName(one, { prefix, tail, fields })
       );
       const rest = withoutIndexes(catalog, failed, version);
       const unbuilt = { arrayFields: 0, wholeVersion: 0, position: prefix };
       const index = withIndexFlags(
-        { version, prefix, fields, isUnique, ...unbuilt },
+        { version, prefix, ...tail !== undefined && { tail }, fields, isUnique, ...unbuilt },
         {
           isExact: isExactDeclaration(declaration),
           hasArrayPaths: declaresArrayPaths(declaration),
@@ -370,7 +407,7 @@ export function withDeclaration(
     case "retire_index": {
       const { action, fields } = declaration;
       const dropped = indexes.filter((one) =>
-        isSameName(one, { prefix, fields }) &&
+        isSameName(one, { prefix, tail, fields }) &&
         (action === "drop_index" || generationOf(one) < declaredGeneration(declaration))
       );
       return withoutIndexes(catalog, dropped, version);
@@ -413,8 +450,11 @@ export function withDeclaration(
 export function journaledAs(declaration: Declaration): readonly Declaration[] {
   if (declaration.action === "drop" || declaration.action === "replay_drop") return [];
   if (declaration.action !== "rebuild_index") return [declaration];
-  const { prefix, fields } = declaration;
-  return [{ action: "drop_index", prefix, fields }, { ...declaration, action: "create_index" }];
+  const { prefix, tail, fields } = declaration;
+  return [
+    { action: "drop_index", prefix, ...tail !== undefined && { tail }, fields },
+    { ...declaration, action: "create_index" },
+  ];
 }
 
 /**
@@ -468,9 +508,9 @@ function declaredGeneration(declaration: Declaration): number {
 
 function isSameName(
   index: DeclaredIndex,
-  { prefix, fields }: Pick<DeclaredIndex, "prefix" | "fields">,
+  { prefix, tail, fields }: IndexName,
 ): boolean {
-  return index.prefix === prefix && index.fields === fields;
+  return index.prefix === prefix && index.tail === tail && index.fields === fields;
 }
 
 function withoutIndexes(

@@ -3,8 +3,15 @@
  *
  * @module
  */
-import { type Catalog, type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
-import { type KeyRange, treeRange } from "../model/key_codec.ts";
+import {
+  type Catalog,
+  countWildcards,
+  type DeclaredIndex,
+  endOfPrefix,
+  type IndexScope,
+  localPartitionOf,
+} from "../../../storage/mod.ts";
+import { type KeyRange, treeRange, userKeyOf } from "../model/key_codec.ts";
 import { rulePrefixSizeBytesMax } from "../model/retention_rules.ts";
 import { keySpansOf } from "./key_spans.ts";
 import { branchesOf, requiredTests } from "../documents/conditions.ts";
@@ -18,7 +25,7 @@ import {
   type Query,
 } from "../documents/language.ts";
 import { fieldsOf } from "../indexes/entries.ts";
-import { canNarrow, indexPath, isUnder } from "./path.ts";
+import { canNarrow, indexOver, indexPath } from "./path.ts";
 import { fieldsOfQuery } from "./query_fields.ts";
 
 /** Returns the best index: one of the catalog, or else a new one of version 0. Undefined if none helps. */
@@ -67,12 +74,27 @@ function indexFor(
   };
   const asked = { query, keySpans, isReverse: false };
   const best = indexPath(wanted, asked);
-  return catalog.indexes.find((index) => {
-    if (!isUnder(index, keySpans)) return false;
+  return catalog.indexes.find((declared) => {
+    const index = indexOver(declared, keySpans);
+    if (index === undefined) return false;
     // An index with older rules is being rebuilt, and cannot be created again.
     const { met, given } = indexPath({ ...index, arrayFields: 0, legacyRules: undefined }, asked);
     return met.length >= best.met.length && given.length >= best.given.length;
-  }) ?? wanted;
+  }) ?? { ...wanted, ...patternFor(wanted.prefix, catalog) };
+}
+
+/** Returns the pattern with a prefix as an instance, if partitions by segment or another index show its wildcard. */
+function patternFor(prefix: string, { indexes, partitionings }: Catalog): IndexScope | undefined {
+  if (countWildcards(userKeyOf(prefix)) > 0) return undefined;
+  const heads = [
+    ...indexes.filter(({ tail }) => tail !== undefined),
+    ...partitionings.filter(({ unit }) => unit === "segment"),
+  ].map((rule) => rule.prefix).filter((head) => head.length === 1 || head.endsWith("/"));
+  for (const head of heads) {
+    const partition = localPartitionOf({ prefix: head, unit: "segment" }, prefix);
+    if (partition) return { prefix: head, tail: prefix.slice(partition.prefix.length) };
+  }
+  return undefined;
 }
 
 /** Returns an index over some field of a query that it cannot use until a rebuild has ended. */
@@ -83,7 +105,7 @@ export function rebuildingIndex(
   const keySpans = keySpansOf(range, query.where);
   const names = fieldsOfQuery(query).map(fieldText);
   return catalog.indexes.find((index) =>
-    index.legacyRules !== undefined && isUnder(index, keySpans) &&
+    index.legacyRules !== undefined && indexOver(index, keySpans) !== undefined &&
     fieldsOf(index).some((field) => names.includes(fieldText(field)))
   );
 }

@@ -66,6 +66,16 @@ export function isInSpans(spans: readonly TreeRange[], key: string): boolean {
   return next < spans.length && spans[next].start <= key;
 }
 
+/** Returns the longest prefix of all keys of some spans, which are in order. */
+export function commonPrefixOf(spans: readonly TreeRange[]): string {
+  if (spans.length === 0) return userSpace;
+  const [{ start }, { end }] = [spans[0], spans[spans.length - 1]];
+  let length = 0;
+  while (length < start.length && start[length] === end[length]) length++;
+  while (length < start.length && end <= endOfPrefix(start.slice(0, length + 1))) length++;
+  return start.slice(0, length);
+}
+
 /** Returns the keys that two spans have in common. It is empty unless its start is before its end. */
 export function overlap(left: TreeRange, right: TreeRange): TreeRange {
   return {

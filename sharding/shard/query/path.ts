@@ -16,7 +16,7 @@
  *
  * @module
  */
-import { type DeclaredIndex, endOfPrefix, userSpace } from "../../../storage/mod.ts";
+import { type DeclaredIndex, endOfPrefix, instanceIndex, userSpace } from "../../../storage/mod.ts";
 import { encodeFieldValue, fieldNamesOf, headOf } from "../indexes/entries.ts";
 import { type TreeRange, userKeyOf } from "../model/key_codec.ts";
 import { commonSpans, spanCountMax } from "./key_spans.ts";
@@ -89,10 +89,14 @@ export function scanPath({ query, keySpans, isReverse }: PathQuery): Path {
   };
 }
 
-/** Tells whether all keys of some spans are under the prefix of an index. */
-export function isUnder({ prefix }: DeclaredIndex, keySpans: readonly TreeRange[]): boolean {
-  const end = endOfPrefix(prefix);
-  return keySpans.every((span) => span.start >= prefix && span.end <= end);
+/** Returns an index, or the instance of its pattern, if that covers all keys of some spans. */
+export function indexOver(
+  declared: DeclaredIndex,
+  keySpans: readonly TreeRange[],
+): DeclaredIndex | undefined {
+  const index = instanceIndex(declared, keySpans.at(0)?.start ?? declared.prefix);
+  const last = keySpans.at(-1);
+  return index && (last === undefined || last.end <= endOfPrefix(index.prefix)) ? index : undefined;
 }
 
 /** Tells whether all entries of a path are of keys in a range, which contains the spans of keys. */

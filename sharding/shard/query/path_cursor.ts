@@ -8,10 +8,10 @@
  * @module
  */
 import { encodeFieldValue, oddValues, partsOf } from "../indexes/entries.ts";
-import type { TreeRange } from "../model/key_codec.ts";
+import { type TreeRange, userKeyOf } from "../model/key_codec.ts";
 import { type CursorEntry, entriesOf } from "../model/cursor_entries.ts";
 import type { ReadStore, StoreCursor, StoreRange } from "../model/replica_store.ts";
-import { overlap } from "./key_spans.ts";
+import { commonPrefixOf, overlap } from "./key_spans.ts";
 import { behindValue, compareParts, noValue, type Path, tailOfKeys } from "./path.ts";
 import type { Rank } from "./ranking.ts";
 
@@ -43,9 +43,16 @@ export function oddSpanOf({ head }: Path, keySpans: readonly TreeRange[]): TreeR
   return { start: head + oddValues + start, end: head + oddValues + end };
 }
 
-/** Returns false if a path surely has no odd keys, as most have not. */
-export function mayHaveOdd({ index, head }: Path, store: Pick<ReadStore, "isVacant">): boolean {
-  return index !== undefined && store.isVacant?.(head + oddValues) !== true;
+/** Returns false if a path surely has no odd keys in some spans, as most have not. */
+export function mayHaveOdd(
+  { index, head }: Path,
+  keySpans: readonly TreeRange[],
+  store: Pick<ReadStore, "isVacant">,
+): boolean {
+  if (index === undefined || store.isVacant?.(head + oddValues) === true) return false;
+  // The walk depends on the result, so the odd keys of other tenants must not count.
+  const prefix = userKeyOf(commonPrefixOf(keySpans));
+  return store.isVacant?.(`${head}${oddValues}\0${prefix}`) !== true;
 }
 
 /**

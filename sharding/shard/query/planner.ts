@@ -17,7 +17,7 @@
  *
  * @module
  */
-import { type Catalog, endOfPrefix } from "../../../storage/mod.ts";
+import { type Catalog } from "../../../storage/mod.ts";
 import { partsOf } from "../indexes/entries.ts";
 import { isWholeAt } from "../model/declarations.ts";
 import {
@@ -31,9 +31,10 @@ import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "../documents/filter.ts";
 import { branchesOf, type Condition, isOfField } from "../documents/conditions.ts";
+import { isConfinedTo, isReadable, ownerSpansOf, withOwnArrays } from "./index_scope.ts";
 import { keySpansOf } from "./key_spans.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
-import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
+import { indexOver, indexPath, isInOrder, type Path, type PathQuery, scanPath } from "./path.ts";
 import { mayHaveOdd, oddSpanOf, PathCursor, startOf } from "./path_cursor.ts";
 import { stepCountMax } from "./run.ts";
 import { countOf, evenly } from "./span_counts.ts";
@@ -53,7 +54,7 @@ export interface PlanRequest extends PathQuery, PlanWishes {
 
 /** The data as the planner sees it. */
 export interface PlanSource {
-  readonly store: Pick<ReadStore, "sizeOf" | "isVacant" | "cursor">;
+  readonly store: Pick<ReadStore, "sizeOf" | "isVacant" | "cursor" | "entry">;
   readonly catalog: Catalog;
   samplesOf(range: KeyRange): readonly Sample[] | undefined;
 }
@@ -127,19 +128,19 @@ function pathsOf(
   const scan = scanPath(request);
   let spanCount = 0;
   const ofIndexes: Path[] = [];
-  const usable = source.catalog.indexes
-    .filter((index) =>
-      index.legacyRules === undefined && isWholeAt(index, at) && isUnder(index, keySpans)
-    )
+  const { catalog, store } = source;
+  const confinement = within && { within: treeRange(within), keySpans, store, version: at };
+  const usable = catalog.indexes
+    .filter((index) => index.legacyRules === undefined && isWholeAt(index, at))
+    .map((index) => indexOver(index, keySpans))
+    .filter((index) => index !== undefined)
     // Of two with the same fields, that with the longer prefix has fewer entries.
     .sort((left, right) => right.prefix.length - left.prefix.length);
   for (const index of usable) {
     if (spanCount >= plannedSpanCountMax && index.fields !== request.index) continue;
-    const path = indexPath(index, request);
+    const path = indexPath(withOwnArrays(index, store), request);
     spanCount += path.spans.length;
-    if (within === undefined || staysWithin(path, treeRange(within), keySpans)) {
-      ofIndexes.push(path);
-    }
+    if (confinement === undefined || isReadable(path, confinement)) ofIndexes.push(path);
   }
   const forced = [scan, ...ofIndexes].find(({ index }) => (index?.fields ?? "") === request.index);
   const paths = [
@@ -183,18 +184,6 @@ function cheapestSplit(
 /** Tells whether the entries of a path have the values that a query groups by, and no key has several. */
 function hasGroupValues(path: Path, request: PlanRequest): boolean {
   return path.index?.arrayFields === 0 && groupsByValue(request.query) && isCovered(path, request);
-}
-
-/** Tells whether all entries of a path through an index are of some keys. The spans of keys are among those. */
-function staysWithin(
-  path: Path,
-  { start, end }: TreeRange,
-  keySpans: readonly TreeRange[],
-): boolean {
-  const prefix = path.index?.prefix ?? "";
-  // Every index of the cluster is over no keys at all.
-  return (path.isInKeySpans && keySpans.length > 0) ||
-    (start <= prefix && endOfPrefix(prefix) <= end);
 }
 
 /** The costs of the paths of one query. */
@@ -349,20 +338,17 @@ class Costing {
   }
 
   /** Tells whether every entry of a path is a match. */
-  #isAllMet({ index, met, isInKeySpans }: Path): boolean {
+  #isAllMet(path: Path): boolean {
     const { query, keySpans } = this.#request;
-    return met.length === query.where.length &&
-      (isInKeySpans || isWholePrefix(index?.prefix ?? "", keySpans));
+    return path.met.length === query.where.length && isConfinedTo(path, keySpans);
   }
 
   #counted(path: Path): Counted {
     const { keySpans } = this.#request;
-    const prefix = path.index?.prefix ?? "";
     const count = this.#countOf(path, path.spans);
-    const keyShare = path.isInKeySpans || isWholePrefix(prefix, keySpans)
+    const keyShare = isConfinedTo(path, keySpans)
       ? 1
-      : (1 + this.#countOf(this.#paths[0], keySpans)) /
-        (1 + this.#countOf(prefix, [{ start: prefix, end: endOfPrefix(prefix) }]));
+      : (1 + this.#countOf(this.#paths[0], keySpans)) / (1 + this.#ownerCount(path));
     const tieCount = this.#tieCount(path, count);
     const isOrdered = path.orderedCount > 0 ||
       this.#tieScanLength(path, { tieCount, walkedCount: this.#request.wantedCount }) !== undefined;
@@ -370,8 +356,14 @@ class Costing {
     return { path, count, oddCount, keyShare: Math.min(1, keyShare), tieCount, isOrdered };
   }
 
+  /** Counts the keys that may have entries in a path. */
+  #ownerCount(path: Path): number {
+    const spans = ownerSpansOf(path);
+    return this.#countOf(JSON.stringify(spans), spans);
+  }
+
   #oddCount(path: Path): number {
-    if (!mayHaveOdd(path, this.#source.store)) return 0;
+    if (!mayHaveOdd(path, this.#request.keySpans, this.#source.store)) return 0;
     const span = oddSpanOf(path, this.#request.keySpans);
     return span === undefined ? 0 : this.#countOf(path.head, [span]);
   }
@@ -392,10 +384,6 @@ function samplesOver(source: PlanSource, keySpans: readonly TreeRange[]): readon
   const [{ start }, { end }] = [keySpans[0], keySpans[keySpans.length - 1]];
   const range = { start: userKeyOf(start), end: end === userSpaceEnd ? undefined : userKeyOf(end) };
   return source.samplesOf(range) ?? [];
-}
-
-function isWholePrefix(prefix: string, keySpans: readonly TreeRange[]): boolean {
-  return keySpans[0]?.start === prefix && keySpans[0].end === endOfPrefix(prefix);
 }
 
 function inKeys({ count, keyShare }: Counted): number {

@@ -25,6 +25,9 @@ const history: readonly Declaration[] = [
   { action: "retire_index", prefix: "a/", fields: "x", indexVersion: 9 },
   { action: "upgrade_index", prefix: "b/", fields: "x", isUnique: false, indexVersion: 2 },
   { action: "retire_index", prefix: "b/", fields: "x", indexVersion: 11 },
+  { action: "create_index", prefix: "c/", tail: "user/", fields: "x", isUnique: true },
+  { action: "create_index", prefix: "c/", tail: "", fields: "x", isUnique: false },
+  { action: "drop_index", prefix: "c/", tail: "", fields: "x" },
 ];
 
 function applied(shard: ShardDefinitions, declarations: readonly Declaration[], base: number) {
@@ -45,7 +48,9 @@ function shardAt(groupId: number, count: number): ShardDefinitions {
 
 Deno.test("planReconciliation() makes any two copies equal, wherever it is interrupted", () => {
   const essence = ({ catalog, catalog: { partitionings, drops } }: ShardDefinitions) => ({
-    indexes: visibleIndexes(catalog).map(({ prefix, isUnique }) => `${prefix} ${isUnique}`).sort(),
+    indexes: visibleIndexes(catalog).map(({ prefix, tail, isUnique }) =>
+      `${prefix} ${tail} ${isUnique}`
+    ).sort(),
     partitionings,
     drops: drops.filter(({ prefix }) => prefix.endsWith("b/1")),
   });

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { type IndexScope, parsePattern } from "../../../storage/mod.ts";
 import { type Batch, isBatchable } from "../../../sharding/shard/commands/batch.ts";
 import type { Build } from "../../../sharding/shard/commands/build.ts";
 import type { Claim } from "../../../sharding/shard/commands/claim.ts";
@@ -87,5 +88,14 @@ export function putJson(key: string, json: unknown, ttlMicros?: number): Command
 
 /** Returns the command that declares an index. */
 export function createIndex(prefix: string, fields: string, isUnique = false): Command {
-  return { kind: "declare", declaration: { action: "create_index", prefix, fields, isUnique } };
+  return {
+    kind: "declare",
+    declaration: { action: "create_index", ...indexScope(prefix), fields, isUnique },
+  };
+}
+
+/** Returns a prefix or a pattern as declarations have it. */
+export function indexScope(prefix: string): IndexScope {
+  const pattern = parsePattern(prefix);
+  return pattern === undefined ? { prefix } : { prefix: pattern.head, tail: pattern.tail };
 }

@@ -5,7 +5,7 @@
  */
 import type { Mutation } from "../../../server/node/mod.ts";
 import { ArchivedCluster, type ArchivedOptions } from "../../server/backup/archive_fixture.ts";
-import { transaction } from "./entry_building.ts";
+import { createIndex, transaction } from "./entry_building.ts";
 import { commit } from "../../sharding/router/placed_cluster.ts";
 import { jsonEntry } from "../../sharding/shard/query/lanes.ts";
 
@@ -37,10 +37,7 @@ export async function createIndexes(
   prefix: string,
   ...all: readonly string[]
 ): Promise<void> {
-  for (const fields of all) {
-    const declaration = { action: "create_index", prefix, fields, isUnique: false } as const;
-    await commit(cluster, { kind: "declare", declaration });
-  }
+  for (const fields of all) await commit(cluster, createIndex(prefix, fields));
   await built(cluster);
 }
 

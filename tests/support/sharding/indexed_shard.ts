@@ -14,7 +14,7 @@ import { documentIn, entriesOf, entryValue } from "../../../sharding/shard/index
 import { userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
 import { valueExpiry } from "../../../sharding/shard/model/value.ts";
 import { ByteReader, ByteWriter } from "../../../storage/env/mod.ts";
-import { type DeclaredIndex, endOfPrefix, indexPrefix } from "../../../storage/mod.ts";
+import { coversKey, type DeclaredIndex, endOfPrefix, indexPrefix } from "../../../storage/mod.ts";
 import { DrivenReplica, SetClock } from "./driven_replica.ts";
 import { buildEntry, identity } from "./entry_building.ts";
 import type { ModelEngine } from "./model_engine.ts";
@@ -77,6 +77,7 @@ export class IndexedShard extends DrivenReplica {
   /** Checks that the live entries of an index are those of the live keys. */
   checkEntries(index = this.declared, version = this.replica.lastVersion): void {
     const wanted = this.#live(index.prefix, version).flatMap(([key, bytes]) => {
+      if (!coversKey(index, key)) return [];
       const entries = entriesOf(index, userKeyOf(key), documentIn(bytes, 0, bytes.length));
       ok((entries.arrayFields & ~index.arrayFields) === 0, `${key} has an array`);
       const value = entryValue(entries, valueExpiry(bytes, 0, bytes.length));

@@ -8,15 +8,19 @@
  */
 import {
   combinationCountMax,
+  countWildcards,
   type DeclaredIndex,
   findIndex,
   type IndexCheckReport,
   type IndexFigures,
+  type IndexName,
   joinedIndexFigures,
   listedIndexes,
+  parsePattern,
   pause,
   type ReplicaIndexFigures,
   ShardError,
+  spelledPrefix,
   successorOf,
   userKeyOf,
 } from "../../../node/mod.ts";
@@ -27,7 +31,14 @@ import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import { readProblems, route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
 import { checkMachineIndexes } from "../../../requests/context/machine.ts";
-import { boolean, readFields, schemaOf, text, type ValuesOf } from "../../../formats/fields.ts";
+import {
+  boolean,
+  readFields,
+  schemaOf,
+  text,
+  unreadable,
+  type ValuesOf,
+} from "../../../formats/fields.ts";
 import { keyDetails, keyShown, keyText, prefixDetails } from "../../../formats/keys.ts";
 import { timeoutMsDefault } from "../../../formats/limits.ts";
 import {
@@ -62,6 +73,7 @@ const askMsMax = 1_000;
 const holdersSchema = nullable(listSchema(objectSchema("IndexHolder", keyProperties)));
 const indexSchema = objectSchema("Index", {
   ...prefixProperties,
+  "pattern?": described("boolean", "True if the * in the prefix stands for any key segment"),
   fields: "string",
   unique: "boolean",
   state: { type: "string", enum: ["building", "ready", "failed"] },
@@ -137,7 +149,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs) {
       others: { 200: indexSchema },
       problems: [...writeProblems, "refused"],
       async handle(exchange, query) {
-        const name = readName(query);
+        const name = await readName(exchange, query);
         const { value } = await exchange.readMessage({ isOptional: true });
         const { unique: isUnique = false } = readFields(termFields, value);
         const find = async () =>
@@ -179,7 +191,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs) {
       answer: deleted,
       problems: writeProblems,
       async handle(exchange, query) {
-        const declaration = { action: "drop_index", ...readName(query) } as const;
+        const declaration = { action: "drop_index", ...await readName(exchange, query) } as const;
         const { version, deletedCount } = await runDeclaration(exchange, declaration);
         if (deletedCount > 0) logger.log("info", "index_dropped", logged(exchange, declaration));
         const versionstamp = versionstampText(version);
@@ -205,8 +217,20 @@ export function indexRoutes(context: AppContext, jobs: Jobs) {
 }
 
 /** Returns the name of an index, with its fields in their one spelling. @throws {RequestError} */
-function readName({ prefix, fields }: ValuesOf<typeof nameParameters>) {
-  return { prefix: checkPrefix(prefix), fields: spelledFields(fields ?? "", "fields") };
+async function readName(
+  { context: { database }, deadlineMs }: MainExchange,
+  { prefix, fields }: ValuesOf<typeof nameParameters>,
+): Promise<IndexName> {
+  const literal = { prefix: checkPrefix(prefix), fields: spelledFields(fields ?? "", "fields") };
+  const pattern = parsePattern(literal.prefix);
+  // An index that an earlier release has stored with a literal * keeps its name.
+  if (pattern === undefined || findIndex(await database.catalog({ deadlineMs }), literal)) {
+    return literal;
+  }
+  if (countWildcards(literal.prefix) > 1) {
+    throw unreadable({ parameter: "prefix" }, "a pattern has only one * segment");
+  }
+  return { prefix: pattern.head, tail: pattern.tail, fields: literal.fields };
 }
 
 /** Resolves with the index once it is whole in all shards. */
@@ -245,9 +269,11 @@ async function follow(
   throw new Error("The node is shutting down; the index build continues");
 }
 
-function nameObject({ prefix, fields, isUnique }: DeclaredIndex) {
+function nameObject(index: DeclaredIndex) {
+  const { tail, fields, isUnique } = index;
   return {
-    ...prefixDetails(userKeyOf(prefix)),
+    ...prefixDetails(userKeyOf(spelledPrefix(index))),
+    ...tail !== undefined && { pattern: true },
     fields: keyText(fields) ?? fields,
     unique: isUnique,
   };
@@ -288,8 +314,12 @@ export function indexCheckObject({ faults, ...counts }: IndexCheckReport) {
   };
 }
 
-function logged({ caller }: MainExchange, { prefix, fields }: ReturnType<typeof readName>) {
-  return { ...prefixDetails(prefix), fields: keyText(fields) ?? "", token: caller.id };
+function logged({ caller }: MainExchange, name: IndexName) {
+  return {
+    ...prefixDetails(spelledPrefix(name)),
+    fields: keyText(name.fields) ?? "",
+    token: caller.id,
+  };
 }
 
 function refused(reason: string): RequestError {

@@ -255,7 +255,8 @@ function tooManyText(limit: number, command: Command | undefined): string {
   }
   switch (command.declaration.action) {
     case "create_index":
-      return `Cannot create the index: there are ${limit} already`;
+      return `Cannot create the index: there are ${limit} already; ` +
+        "one index on a pattern such as t/*/user/ replaces those of all tenants";
     case "set_partitions":
       return `Cannot set the rule: ${limit} prefixes have one already`;
     default:

@@ -9,7 +9,7 @@ import {
   comparedText,
   type Estimate,
   helpfulIndex,
-  isUnder,
+  indexOver,
   type KeyRange,
   keySpansOf,
   parseIndexFields,
@@ -18,6 +18,7 @@ import {
   type Query,
   type QueryResult,
   rebuildingIndex,
+  spelledPrefix,
   treeRange,
   userKeyOf,
 } from "../../../node/mod.ts";
@@ -101,7 +102,8 @@ export async function checkIndex(
   const named = indexes.filter((index) =>
     index.fields === fields && rights.cut(keysOf(index)).length > 0
   );
-  const covering = named.filter((index) => isUnder(index, keySpansOf(range, query.where)));
+  const keySpans = keySpansOf(range, query.where);
+  const covering = named.filter((index) => keySpans.length === 0 || indexOver(index, keySpans));
   // While an index is rebuilt, its successor has the same name.
   const isRebuilding = covering.some(({ legacyRules }) => legacyRules !== undefined) &&
     !covering.some(({ legacyRules, wholeVersion }) =>
@@ -162,7 +164,10 @@ export async function explanationOf(
   };
 }
 
-/** Returns the catalog for advice: the indexes and partitions of which the caller may read all keys. */
+/**
+ * Returns the catalog for advice: the indexes and partitions of which the caller may read all keys. Patterns and
+ * partitions by segment also count if it may read some, because they are the same for all tenants.
+ */
 export async function catalogOf(
   { context, deadlineMs, caller: { rights } }: Pick<Exchange, "context" | "deadlineMs"> & {
     readonly caller: Pick<Exchange["caller"], "rights">;
@@ -171,7 +176,14 @@ export async function catalogOf(
   const catalog = await context.database.catalog({ deadlineMs, freshness });
   const isOwn = (one: { readonly prefix: string }) => rights.covers("read", keysOf(one));
   const { indexes, partitionings } = catalog;
-  return { ...catalog, indexes: indexes.filter(isOwn), partitionings: partitionings.filter(isOwn) };
+  const isShared = (one: { readonly prefix: string }) => rights.cut(keysOf(one)).length > 0;
+  return {
+    ...catalog,
+    indexes: indexes.filter((one) => one.tail === undefined ? isOwn(one) : isShared(one)),
+    partitionings: partitionings.filter((one) =>
+      one.unit === "segment" ? isShared(one) : isOwn(one)
+    ),
+  };
 }
 
 function keysOf({ prefix }: { readonly prefix: string }): KeyRange {
@@ -185,7 +197,7 @@ export function indexAdvice(
 ): string | undefined {
   const { query, range, at = Infinity, index: forced } = request;
   const index = helpfulIndex(query, { range, catalog });
-  const prefix = index && keyText(userKeyOf(index.prefix));
+  const prefix = index && keyText(userKeyOf(spelledPrefix(index)));
   if (index === undefined || prefix === undefined) return undefined;
   if (index.version === 0) {
     const words = [prefix, ...parseIndexFields(index.fields).map(comparedText)].map(shellWord);
@@ -212,7 +224,7 @@ export function advisedIndexOf(
 ): { advisedIndex?: { prefix: string; fields: string } } {
   const index = helpfulIndex(query, { range, catalog });
   if (index?.version !== 0) return {};
-  const [prefix, fields] = [userKeyOf(index.prefix), index.fields].map(keyText);
+  const [prefix, fields] = [userKeyOf(spelledPrefix(index)), index.fields].map(keyText);
   return prefix === undefined || fields === undefined ? {} : { advisedIndex: { prefix, fields } };
 }
 
@@ -236,13 +248,16 @@ function planText({ index, isSorting }: Estimate): string {
 
 /** Counts the partitions of the rules that a range touches, and those that the query does not leave out. */
 async function partitionsRead(
-  { context, deadlineMs }: Exchange,
+  { context, deadlineMs, caller: { rights } }: Exchange,
   { range, query }: QueryRequest,
   { partitionings }: Catalog,
 ): Promise<{ read: number; of: number } | null> {
   const touches = (spans: Parameters<typeof commonSpans>[0], keys: KeyRange) =>
     commonSpans(spans, [treeRange(keys)]).length > 0;
-  const rules = partitionings.map((rule) => ({ ...rule, prefix: userKeyOf(rule.prefix) }))
+  const rules = partitionings.filter((rule) => rights.covers("read", keysOf(rule))).map((rule) => ({
+    ...rule,
+    prefix: userKeyOf(rule.prefix),
+  }))
     .filter(({ prefix }) => touches([treeRange(range)], prefixRange(prefix)));
   const spans = keySpansOf(range, query.where);
   const counts = { read: 0, of: 0 };

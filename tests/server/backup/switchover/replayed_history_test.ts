@@ -80,7 +80,8 @@ Deno.test(
         const { east, west, start } = await openPair(sites, { east: shape(), west: shape() });
         await commit(east, putJson("u/owner", { mail: "taken" }));
         await commit(east, createIndex("u/", "mail", true));
-        await checkIndexes(sites, east, ["mail"]);
+        await commit(east, createIndex("u/*/", "tags,mail"));
+        await checkIndexes(sites, east, ["mail", "tags,mail"]);
         for (const [from, to] of [[east, west], [west, east]]) {
           for (let count = 0; count < 60; count++) {
             await run(from, randomCommand(random));
@@ -88,19 +89,39 @@ Deno.test(
             if (random.below(20) === 0) await interruptReplay(sites, to);
           }
           await commit(from, createIndex("u/", "tags"));
-          await checkIndexes(sites, to, ["mail", "tags"]);
+          await checkIndexes(sites, to, ["mail", "tags", "tags,mail"]);
           const end = await commit(from, putJson("end", 1));
           const expected = await eventsOf(from, start, end);
           ok(expected.length > 20);
           await switchOver(sites, from, to);
           deepEqual(await eventsOf(to, start, end), expected);
           equal((await run(to, putJson("u/other", { mail: "taken" }))).outcome, "not_unique");
-          await checkIndexes(sites, to, ["mail", "tags"]);
+          await checkIndexes(sites, to, ["mail", "tags", "tags,mail"]);
         }
       });
     }
   }),
 );
+
+Deno.test("a standby backfills and replays a unique index on a pattern, and enforces it as the primary", async () => {
+  const sites = new Sites(1);
+  await sites.run(async () => {
+    const { east, west } = await openPair(sites);
+    const putMail = (key: string): Command => putJson(key, { mail: "taken" });
+    for (const key of ["t/a/user/1", "t/b/user/1", "t/a/job/1", "t/a/job/2"]) {
+      await commit(east, putMail(key));
+    }
+    await commit(east, createIndex("t/*/user/", "mail", true));
+    await checkIndexes(sites, west, ["mail"]);
+    await commit(east, putMail("t/c/user/1"));
+    await switchOver(sites, east, west);
+    for (const tenant of "abcd") {
+      const { outcome } = await run(west, putMail(`t/${tenant}/user/2`));
+      equal(outcome, tenant === "d" ? "committed" : "not_unique");
+    }
+    await checkIndexes(sites, west, ["mail"]);
+  });
+});
 
 Deno.test("a watch from before the standby's backup is reset", async () => {
   const sites = new Sites(1);

@@ -8,7 +8,7 @@ import { prefixRange, type TreeRange } from "../../../../sharding/shard/model/ke
 import { keySpansOf } from "../../../../sharding/shard/query/key_spans.ts";
 import { parseCondition, parseOrder } from "../../../../sharding/shard/documents/language.ts";
 import type { PathQuery } from "../../../../sharding/shard/query/path.ts";
-import type { StoreRange } from "../../../../sharding/shard/model/replica_store.ts";
+import type { StoreEntry, StoreRange } from "../../../../sharding/shard/model/replica_store.ts";
 import { Memtable } from "../../../../storage/memtable/memtable.ts";
 import { type DeclaredIndex, EntryKind } from "../../../../storage/mod.ts";
 import { VisibleCursor } from "../../../../storage/reads/visible_cursor.ts";
@@ -52,6 +52,10 @@ export class IndexedTree {
     const cursor = new VisibleCursor(this.#memtable.cursor(), range);
     const next = cursor.next.bind(cursor);
     return Object.assign(cursor, { next: () => (this.readCount++, next()) });
+  }
+
+  entry(key: string, version: number): StoreEntry | undefined {
+    return this.#memtable.get(key, version);
   }
 
   sizeOf({ start, end }: TreeRange): { count: number; sizeBytes: number } {

@@ -25,6 +25,7 @@ function planned(text: string, others: Others = {}, hasSample = true) {
       store: {
         sizeOf: (span) => (asks.sizes++, tree.sizeOf(span)),
         cursor: (span) => tree.cursor(span),
+        entry: (key, version) => tree.entry(key, version),
       },
       catalog: { ...emptyCatalog, indexes },
       samplesOf() {

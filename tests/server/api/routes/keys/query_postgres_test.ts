@@ -1,23 +1,26 @@
 /**
  * Random queries with alternatives, substrings, `nocase()` and positions, compared with PostgreSQL on the same
- * documents. Each runs with the planner's choice, as a scan, and through an index.
+ * documents. Each runs with the planner's choice, as a scan, and through an index. Every other query is that of a
+ * tenant, whose indexes are on a pattern.
  *
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { SeededRandom } from "../../../../../storage/env/mod.ts";
 import { isInstalled } from "../../../../bench/peers.ts";
 import { startPostgres } from "../../../../bench/postgres.ts";
 import { areProgramsRequired } from "../../../../support/installed_programs.ts";
-import { clientOf } from "../../../../support/server/cluster_client.ts";
 import { createIndexes, loneNode, putAll } from "../../../../support/sharding/indexed_cluster.ts";
 import { isSweep } from "../../../../support/share.ts";
+import { ServedCluster } from "../../../requests/access/served_cluster.ts";
 import { type Asked, type Clause, Drawer } from "./naive_query.ts";
 
 const queryCount = isSweep ? 1_000 : 40;
 const indexes = ["name", "city,n", "tags", "n", "nocase(name)", "nocase(city),n", "nocase(tags)"];
 /** PostgreSQL 15 cannot fold case. For these letters, its simple upper case and then lower case give the same. */
 const letters = [..."aAbBkK\u212asSſßẞσςΣéÉжЖȺⱥ𐐀𐐨%_ ('"];
+const callers = [{ token: "root", prefix: "k/" }, { token: "tenant", prefix: "t/a/" }];
 const textFields = ["name", "city", "tags"];
 
 Deno.test({
@@ -27,12 +30,18 @@ Deno.test({
     await using stack = new AsyncDisposableStack();
     const postgres = await startPostgres();
     stack.defer(() => postgres.kill());
-    const cluster = stack.use(await loneNode(2));
-    const send = clientOf(cluster);
+    const served = stack.use(new ServedCluster(await loneNode(2)));
+    const { cluster } = served;
+    await served.grant("tenant", { "t/a/": "read" });
     const draw = new Drawer(new SeededRandom(1));
-    const rows = Array.from({ length: 400 }, (_, at) => [`k/${at}`, documentOf(draw)] as const);
+    const rows = ["k/", "t/a/", "t/b/"].flatMap((prefix) =>
+      Array.from(
+        { length: prefix === "t/b/" ? 100 : 400 },
+        (_, at) => [prefix + at, documentOf(draw)] as const,
+      )
+    );
     for (let at = 0; at < rows.length; at += 100) await putAll(cluster, rows.slice(at, at + 100));
-    await createIndexes(cluster, "k/", ...indexes);
+    for (const prefix of ["k/", "t/*/"]) await createIndexes(cluster, prefix, ...indexes);
     const queries = Array.from({ length: queryCount }, () => queryOf(draw));
     const answers = postgres.run(`
       SET client_encoding = 'UTF8';
@@ -41,7 +50,8 @@ Deno.test({
       INSERT INTO documents VALUES ${
         rows.map(([key, value]) => `(${literal(key)}, ${literal(JSON.stringify(value))})`)
       };
-      ${queries.map(sqlOf).join("\n")}`).trim().split("\n");
+      ${queries.map((asked, number) => sqlOf(asked, callers[number % 2].prefix)).join("\n")}`)
+      .trim().split("\n");
 
     let splitCount = 0;
     for (const [number, asked] of queries.entries()) {
@@ -49,9 +59,11 @@ Deno.test({
       const query = draw.parameters(asked)
         .map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join("&");
       const get = async (rest: string) => {
-        const { status, body } = await send("GET", `/v1/kv?prefix=k/&${query}${rest}`);
-        equal(status, 200, JSON.stringify(body));
-        return body;
+        const { token, prefix } = callers[number % 2];
+        const path = `/v1/kv?prefix=${prefix}&${query}${rest}`;
+        const { status, text } = await served.send(token, { path });
+        equal(status, 200, text);
+        return JSON.parse(Buffer.from(text, "latin1").toString());
       };
       for (const plan of ["", "&index=none", `&index=${draw.pick(indexes)}`]) {
         let page = await get(`${plan}&keys_only&limit=${1 + draw.random.below(20)}`);
@@ -143,12 +155,12 @@ function conditionSql(clause: Clause): string {
   })`;
 }
 
-function sqlOf({ where, order }: Asked): string {
+function sqlOf({ where, order }: Asked, prefix: string): string {
   const sorts = order.map((by) =>
     by.isFalling
       ? `(SELECT max(v) FROM ${valuesSql(by)}) DESC NULLS LAST`
       : `(SELECT min(v) FROM ${valuesSql(by)}) NULLS LAST`
   );
   return `SELECT coalesce(jsonb_agg(key ORDER BY ${[...sorts, "key"]}), '[]') FROM documents
-    WHERE ${where.map(conditionSql).join(" AND ")};`;
+    WHERE starts_with(key, ${literal(prefix)}) AND ${where.map(conditionSql).join(" AND ")};`;
 }

@@ -1,6 +1,7 @@
 /**
  * Random queries over HTTP on real nodes in virtual time, beside a naive filter. All cases are 20,100 queries. Each is
- * asked under every plan: the planner's, a scan, and through each index that can serve its range.
+ * asked under every plan: the planner's, a scan, and through each index that can serve its range. Some indexes are on
+ * patterns, and some queries are those of a tenant's token.
  *
  * @module
  */
@@ -10,11 +11,11 @@ import { versionstampText } from "../../../../../server/formats/times.ts";
 import { bytesOfText, type Database, type Mutation } from "../../../../../server/node/mod.ts";
 import { SeededRandom } from "../../../../../storage/env/mod.ts";
 import { ArchivedCluster } from "../../../backup/archive_fixture.ts";
-import { transaction } from "../../../../support/sharding/entry_building.ts";
+import { createIndex, transaction } from "../../../../support/sharding/entry_building.ts";
 import { commitVerbatim, placedCluster } from "../../../../sharding/router/placed_cluster.ts";
 import { built } from "../../../../support/sharding/indexed_cluster.ts";
 import { isLongRun, numbersTo, withShare } from "../../../../support/share.ts";
-import { fetchOf } from "../../../../support/server/cluster_client.ts";
+import { ServedCluster } from "../../../requests/access/served_cluster.ts";
 import {
   type Asked,
   comparedOf,
@@ -29,6 +30,7 @@ import {
 
 const queryCount = 50;
 const shortQueryCount = 20;
+const tenant = "k/a/";
 
 interface Write extends Seen {
   readonly version: number;
@@ -53,9 +55,10 @@ for (const [place, [layout, open]] of Object.entries(layouts).entries()) {
     `queries equal a naive filter on ${layout}`,
     withShare({ few: 1, sweep: 1 }, async (share) => {
       for (const seed of share.of(numbersTo(134))) {
-        await using cluster = await open();
-        const run = new Run(cluster, new Drawer(new SeededRandom(1_000 * place + seed)));
-        await run.declare();
+        await using served = new ServedCluster(await open());
+        await served.grant("tenant", { [tenant]: "read" });
+        const run = new Run(served, new Drawer(new SeededRandom(1_000 * place + seed)));
+        await run.declare("k/*/");
         for (let count = 0; count < 6; count++) {
           await run.write(20);
           if (count % 2 === 1) await run.declare();
@@ -72,7 +75,8 @@ for (const [place, [layout, open]] of Object.entries(layouts).entries()) {
 class Run {
   readonly #cluster: ArchivedCluster;
   readonly #draw: Drawer;
-  readonly #fetch: typeof fetch;
+  readonly #served: ServedCluster;
+  #token = "root";
   readonly #writes: Write[] = [];
   readonly #indexes: {
     readonly prefix: string;
@@ -83,7 +87,9 @@ class Run {
   /** If set, steps and pages end after so many bytes. */
   #sizeBytesMax: number | undefined;
 
-  constructor(cluster: ArchivedCluster, draw: Drawer) {
+  constructor(served: ServedCluster, draw: Drawer) {
+    const { cluster } = served;
+    this.#served = served;
     this.#cluster = cluster;
     this.#draw = draw;
     const { database } = cluster.member().node;
@@ -92,23 +98,15 @@ class Run {
       const sizeBytesMax = this.#sizeBytesMax ?? options.sizeBytesMax;
       return query(range, { ...options, sizeBytesMax });
     }) satisfies Database["query"];
-    this.#fetch = fetchOf(cluster);
   }
 
   /** Declares an index, and waits for its build. */
-  async declare(): Promise<void> {
+  async declare(prefix = this.#draw.pick(["", "", "k/", "*/", "k/*/", "*/a/"])): Promise<void> {
     const draw = this.#draw;
-    const prefix = draw.pick(["", "", "k/"]);
     const paths = draw.indexPaths();
     const folded = paths.filter(() => draw.random.below(3) === 0);
     const fields = paths.map((path) => comparedOf(path, folded.includes(path))).join(",");
-    const declaration = {
-      action: "create_index",
-      prefix,
-      fields: bytesOfText(fields),
-      isUnique: false,
-    } as const;
-    await commitVerbatim(this.#cluster, { kind: "declare", declaration });
+    await commitVerbatim(this.#cluster, createIndex(prefix, bytesOfText(fields)));
     await built(this.#cluster);
     this.#indexes.push({ prefix, paths, folded, fields });
   }
@@ -116,7 +114,7 @@ class Run {
   async write(count: number): Promise<void> {
     const draw = this.#draw;
     const changes = draw.some(count, count, () => ({
-      key: draw.key(),
+      key: draw.random.below(3) === 0 ? tenant + draw.key().slice(2) : draw.key(),
       value: draw.random.below(8) === 0 ? undefined : draw.written(),
       ttlMicros: draw.random.below(5) === 0 ? 1_000 * (1 + draw.random.below(300)) : undefined,
     }));
@@ -142,7 +140,8 @@ class Run {
     const asked: Asked = way === "groups"
       ? { where, order: [], group: draw.pick([draw.path(), ...paths]) }
       : { where, ...shape };
-    const prefix = draw.pick(["", "", "k/", "k/", "k/a"]);
+    const prefix = draw.pick(["", "", "k/", "k/", "k/a", tenant, tenant, `${tenant}a`]);
+    this.#token = draw.pick(["root", "root", "tenant"]);
     const at = draw.pick([undefined, undefined, draw.pick(this.#writes).version]);
     const isReverse = way !== "groups" && asked.order.length === 0 && draw.pick([true, false]);
     const { select } = asked;
@@ -159,7 +158,9 @@ class Run {
         ...{ at: at && versionstampText(at), count_only: way === "count" },
       }).filter(([, value]) => value !== undefined),
     ].map(([name, value]) => `${name}=${encodeURIComponent(`${value}`)}`).join("&");
-    const names = this.#indexes.filter((index) => prefix.startsWith(index.prefix))
+    const names = this.#indexes.filter((index) =>
+      new RegExp(`^${index.prefix.replace("*", "[^/]+")}`).test(prefix)
+    )
       .map(({ fields }) => encodeURIComponent(fields));
     for (const plan of ["", ...["none", ...names].map((name) => `&index=${name}`)]) {
       await this.#check(query + plan, { asked, way, prefix, at, isReverse, isKeysOnly, limit });
@@ -182,7 +183,8 @@ class Run {
         this.#writes.filter((write) => write.version <= version).map((write) => [write.key, write]),
       );
       const live = [...last.values()].filter(({ key, end }) =>
-        end > version && key.startsWith(prefix)
+        end > version && key.startsWith(prefix) &&
+        (this.#token === "root" || key.startsWith(tenant))
       );
       const matches = matchesOf(live, asked);
       return isReverse ? matches.reverse() : matches;
@@ -240,15 +242,15 @@ class Run {
     check(lines, sorted.slice(sorted.indexOf(marker) + 1).slice(0, limit));
   }
 
-  #get(query: string, accept = "application/json"): Promise<{ text: string; version: number }> {
+  async #get(
+    query: string,
+    accept = "application/json",
+  ): Promise<{ text: string; version: number }> {
     const headers = { accept, "ankylo-session": "0".repeat(20) };
-    const get = async () => {
-      const answer = await this.#fetch(`http://127.0.0.1/v1/kv?${query}`, { headers });
-      const text = await answer.text();
-      equal(answer.status, 200, `${query}: ${text}`);
-      return { text, version: versionOf(answer.headers.get("ankylo-session") ?? "") };
-    };
-    return this.#cluster.world.scheduler.until(get());
+    const answer = await this.#served.send(this.#token, { path: `/v1/kv?${query}`, headers });
+    const text = Buffer.from(answer.text, "latin1").toString();
+    equal(answer.status, 200, `${query}: ${text}`);
+    return { text, version: versionOf(answer.headers.get("ankylo-session") ?? "") };
   }
 }
 
