@@ -92,13 +92,13 @@ export class TenantRemover {
 
 async function removeRule(
   exchange: MainExchange,
-  { kind, prefix, fields = "" }: TenantRule,
+  { kind, prefix, fields = "", index }: TenantRule,
 ): Promise<unknown> {
   switch (kind) {
     case "index":
       return await run(exchange, {
         kind: "declare",
-        declaration: { action: "drop_index", prefix, fields },
+        declaration: { action: "drop_index", prefix, fields, ...index },
       });
     case "quota":
       return await changeAccess(exchange, { step: "quota", prefix });

@@ -7,15 +7,18 @@ import {
   type Catalog,
   countDrops,
   dropCountMax,
+  type IndexName,
   instanceOf,
   isPassed,
   linksOf,
   type MadeToken,
+  nameOfIndex,
   overlaps,
   parsePattern,
   prefixRange,
   type RetentionView,
   roleRefusal,
+  spelledPrefix,
   treeKeyOf,
   userKeyOf,
   visibleIndexes,
@@ -34,6 +37,7 @@ export interface TenantRule {
   readonly prefix: string;
   /** Of an index. */
   readonly fields?: string;
+  readonly index?: IndexName;
 }
 
 /** What a removal deletes besides the keys. */
@@ -62,8 +66,8 @@ export async function planRemoval(exchange: MainExchange, prefix = ""): Promise<
   const retention = database.retention();
   const links = linksOf(catalog, database.abandoned);
   const all: TenantRule[] = [
-    ...visibleIndexes(catalog).map(({ prefix, fields }) =>
-      ({ kind: "index", prefix: userKeyOf(prefix), fields }) as const
+    ...visibleIndexes(catalog).map(nameOfIndex).map((index) =>
+      ({ kind: "index", prefix: spelledPrefix(index), fields: index.fields, index }) as const
     ),
     ...cluster.access.quotas.map(({ prefix }) => ({ kind: "quota", prefix }) as const),
     ...retention.rules.map(({ prefix }) => ({ kind: "retention", prefix }) as const),

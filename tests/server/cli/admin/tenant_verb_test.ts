@@ -130,3 +130,15 @@ Deno.test("only an administrator of the prefix above the tenants removes one", (
     match(stdout, /^token own revoked\nquota on t\/a\/user\/ removed\ndropped/);
     match(stderr, /prefix: 1 that this token does not administer/);
   }));
+
+Deno.test("tenant remove keeps an index on a pattern, frees its values, and drops the tenant's own", () =>
+  withOperator(async ({ ankylo, must }) => {
+    const put = (key: string): string => `put ${key} {"mail":1} -t json`;
+    await must("index create t/*/user/ mail --unique", "index create t/a/*/doc/ title");
+    await must(put("t/a/user/1"), put("t/b/user/1"));
+    match((await ankylo("tenant remove t/ --yes")).stderr, /index rule on .*t\/\*\/user\//);
+    await must("tenant remove t/a/ --yes", put("t/a/user/2"));
+    match((await ankylo(put("t/b/user/2"))).stderr, /not_unique/);
+    const { indexes } = JSON.parse(await must("index list -o json"));
+    deepEqual(indexes.map(({ prefix }: { prefix: string }) => prefix), ["t/*/user/"]);
+  }));
