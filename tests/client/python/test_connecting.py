@@ -5,6 +5,7 @@ import math
 import os
 import pickle
 import socket
+import tempfile
 import threading
 import time
 import unittest
@@ -90,6 +91,14 @@ class Authorities(unittest.TestCase):
                         ankylo.UnavailableError, "ANKYLO_TLS_CA is not used"
                     ):
                         write(create(stub.url, timeout=PATIENCE))
+
+    def test_the_variable_may_name_a_file_in_any_encoding_that_the_cli_reads(self):
+        with secure_stub() as stub, tempfile.TemporaryDirectory() as folder:
+            path = Path(folder, "ca.pem")
+            for encoding in ("utf-8-sig", "utf-16", "utf-16-be"):
+                path.write_text(Path(AUTHORITY).read_text(), encoding, newline="\r\n")
+                with self.subTest(encoding), patch.dict(os.environ, ANKYLO_TLS_CA=str(path)):
+                    self.assertEqual(write(ankylo.Client(stub.url, timeout=PATIENCE)), "1")
 
     def test_a_ca_that_would_have_no_effect_is_rejected(self):
         wrong = [{"tls_ca": one} for one in ("", "missing", 7, __file__, CERTIFICATES / "key")]

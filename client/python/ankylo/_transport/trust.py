@@ -50,8 +50,9 @@ def _certificates_in(source: object) -> str:
         content = str(source).encode() if is_text else Path(source).read_bytes()
     except OSError as error:
         raise ValueError(f"the file cannot be read ({error.strerror})") from None
-    # OpenSSL skips the comments of a bundle, but Python accepts only ASCII.
-    text = content.decode("ascii", "ignore")
+    # OpenSSL skips the comments of a bundle, but Python accepts only ASCII. Dropping zero bytes
+    # also converts UTF-16, which Windows PowerShell writes and the CLI reads.
+    text = content.decode("ascii", "ignore").replace("\0", "")
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)
     except (ssl.SSLError, ValueError):
