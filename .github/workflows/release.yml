@@ -31,6 +31,14 @@ jobs:
         with:
           # An exact version, so that a repeated run packs the same bytes.
           node-version: 26.15.1
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      # Exact versions, for the same reason.
+      - run: >-
+          micromamba create -q -y -p "$RUNNER_TEMP/python" --override-channels -c conda-forge
+          python=3.10.22 libzlib=1.3.2 python-build=1.6.1 flit-core=4.0.2
       - uses: azure/setup-helm@dda3372f752e03dde6b3237bc9431cdc2f7a02a2 # v5.0.0
         with:
           version: v4.2.0
@@ -46,3 +54,4 @@ jobs:
       - run: npx -y deno@2.9.11 task release
         env:
           GH_TOKEN: ${{ github.token }}
+          PYTHON: ${{ runner.temp }}/python/bin/python

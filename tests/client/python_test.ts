@@ -27,7 +27,7 @@ import {
   version,
 } from "./python_environment.ts";
 
-const needsPython = { ignore: !isLongRun || !await canUsePython("mypy", "ruff", "setuptools") };
+const needsPython = { ignore: !isLongRun || !await canUsePython("mypy", "ruff") };
 const needsTools = {
   ignore: !isLongRun || !canUse("nginx", "openssl") ||
     !await canUsePython("gevent", "pytest", "pydantic", "freezegun", "opentelemetry", "uvicorn"),
@@ -36,32 +36,44 @@ const testFolder = `${root}tests/client/python`;
 const checkout = programsIn(root, { PYTHONPATH: "client/python", PYTHONDONTWRITEBYTECODE: "1" });
 const token = "python-token-0123456789abcdefghijklm";
 
-Deno.test("Python: the packages have the version of deno.json, and are reproducible", () =>
-  withFolder(async (folder) => {
-    const build = async (): Promise<Uint8Array[]> =>
-      Object.values(await packPython(checkout, { folder, version })).map((path) =>
-        Deno.readFileSync(path)
-      );
-    deepEqual(await build(), await build());
-    await rejects(packPython(checkout, { folder, version: "0.0.1" }), /pyproject.toml has version/);
-  }));
-
 Deno.test(
-  "Python: setuptools builds the same wheel from the source archive",
+  "Python: the packages are reproducible, and have all modules, the license and the version of deno.json",
   needsPython,
   () =>
     withFolder(async (folder) => {
-      const programs = programsIn(folder);
-      const { wheel, source } = await packPython(programs, { folder, version });
-      await programs.run(["tar", "-xzf", source, "--strip-components=1"]);
-      const build = "from setuptools import build_meta; build_meta.build_wheel('dist')";
-      await programs.run([python, "-c", build]);
-      const rebuilt = wheel.replace(folder, "dist");
-      for (const [file, target] of [[wheel, "ours"], [rebuilt, "theirs"]]) {
-        await programs.run([python, "-m", "zipfile", "-e", file, target]);
-      }
-      const generated = ["-x", "RECORD", "-x", "WHEEL", "-x", "top_level.txt", "-I", "^Dynamic: "];
-      equal(await programs.run(["diff", "-r", ...generated, "ours", "theirs"]), "");
+      const read = (paths: object): Uint8Array[] =>
+        Object.values(paths).map((path) => Deno.readFileSync(path));
+      const paths = await packPython(checkout, { folder, version });
+      const elsewhere = programsIn(folder, { TZ: "Asia/Tokyo" });
+      deepEqual(read(paths), read(await packPython(elsewhere, { folder: `${folder}/2`, version })));
+      await checkout.run([python, "-m", "zipfile", "-e", paths.wheel, folder]);
+      const compare = ["diff", "-r", "-x", "__pycache__"];
+      await checkout.run([...compare, "client/python/ankylo", `${folder}/ankylo`]);
+      const license = `${folder}/ankylo-${version}.dist-info/licenses/LICENSE`;
+      await checkout.run([...compare, "LICENSE", license]);
+    }),
+);
+
+Deno.test("Python: packaging names a wrong version, and missing tools", () =>
+  withFolder(async (folder) => {
+    await rejects(packPython(checkout, { folder, version: "0.0.1" }), /pyproject.toml has version/);
+    const lacking = programsIn(root, { PYTHON: `${folder}/missing` });
+    await rejects(packPython(lacking, { folder, version }), /build or flit_core.*set PYTHON/);
+  }));
+
+Deno.test(
+  "Python: only a transport needs httpx",
+  needsPython,
+  () =>
+    withNode(async (_run, { url }, folder) => {
+      const installed = await installWheel(folder);
+      const run = (code: string): Promise<string> =>
+        programsIn(folder).run([installed, "-c", `import ankylo.asyncio, ankylo.testing\n${code}`]);
+      const both = `ankylo.Client("${url}").set("k", 7)
+import asyncio
+print(asyncio.run(ankylo.asyncio.Client("${url}").get("k")))`;
+      equal(await run(both), "7");
+      await rejects(run(`ankylo.Client("${url}", transport=1)`), /InvalidError.*ankylo\[httpx\]/);
     }),
 );
 
@@ -120,7 +132,14 @@ let suite: Promise<Outcome> | undefined;
 async function runSuite(): Promise<Outcome> {
   let outcome: Outcome | undefined;
   await withNode(async (_run, { url }, folder) => {
-    const command = ["timeout", "1200", await installWheel(folder), "-B", "-m", "unittest"];
+    const command = [
+      "timeout",
+      "1200",
+      await installWheel(folder, "httpx"),
+      "-B",
+      "-m",
+      "unittest",
+    ];
     mount(`${folder}/tls`, await issue("node", { issuer: await authority("python") }));
     const ankylo = [Deno.execPath(), "run", "-qA", ...commandFlags, `${root}server/main.ts`];
     // The node that a fixture starts needs Deno's cache.

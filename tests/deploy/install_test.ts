@@ -11,6 +11,7 @@ import { buildInputs } from "../../deploy/npm/prepare.ts";
 import { pack } from "../../deploy/pack.ts";
 import { buildFiles } from "../../deploy/release/files.ts";
 import { Programs } from "../../deploy/release/programs.ts";
+import { python } from "../client/python_environment.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { isSweep, isWholeRun } from "../support/share.ts";
@@ -26,7 +27,8 @@ const deno = `"${Deno.execPath()}"`;
 Deno.test("the npm packages install and run", { ignore: !isSweep }, async (t) => {
   const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
   try {
-    const programs = new Programs({ cwd: root, env: Deno.env.toObject(), report: () => {} });
+    const env = { ...Deno.env.toObject(), PYTHON: python };
+    const programs = new Programs({ cwd: root, env, report: () => {} });
     const { packages, assets } = await buildFiles(programs, {
       folder: home,
       version: project.version,

@@ -4,6 +4,7 @@
  * @module
  */
 import { equal, match } from "node:assert/strict";
+import { python } from "../client/python_environment.ts";
 import { enginePrograms, startDocker } from "../cluster/docker_engine.ts";
 import { sh } from "../support/programs.ts";
 import { root, tell, trial } from "./trials.ts";
@@ -16,7 +17,8 @@ trial("a dry run starts the image, and its files are reproducible", [
 ], async ({ stack }) => {
   stack.use(await startDocker());
   const dryRun = async (): Promise<string> => {
-    const report = await sh(`"${Deno.execPath()}" task -q release --dry-run 2>&1`, { cwd: root });
+    const command = `PYTHON="${python}" "${Deno.execPath()}" task -q release --dry-run`;
+    const report = await sh(`${command} 2>&1`, { cwd: root });
     tell(report);
     match(report, /\.deb, and started a node[^]*built and started [^]*nothing was published/);
     return Deno.readTextFileSync(`${root}.tmp/release/SHA256SUMS`);

@@ -41,8 +41,10 @@ class _BaseRuntime(Runtime):
         self._closing_loop: asyncio.AbstractEventLoop | None = None
         self._custom: Callable[[HttpRequest], Awaitable[Response]] | None = None
         if transport:
-            from ._transport.httpx_adapter import AsyncioResponse, BlockingResponse
-
+            try:
+                from ._transport.httpx_adapter import AsyncioResponse, BlockingResponse
+            except ModuleNotFoundError as error:
+                raise InvalidError("Cannot use a transport: install ankylo[httpx]") from error
             send = AsyncioResponse.send if self.is_async else BlockingResponse.send
             self._custom = partial(send, transport)
 

@@ -1,7 +1,7 @@
 /**
  * `deno task soak [--minutes 120]`: runs three installed nodes and a standby under a steady load from both clients.
  * It fails if a call fails or a resource does not level off, and plots to `.tmp/results/soak.svg`. It needs root on
- * Linux, Node.js, and Python with `httpx`.
+ * Linux, Node.js, and the Python that tests the client.
  *
  * @module
  */

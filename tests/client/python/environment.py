@@ -1,11 +1,16 @@
-"""Creates a virtual environment with httpx and its dependencies, without a package registry."""
+"""Creates a virtual environment with the client's dependencies, without a package registry.
+
+Usage: environment.py FOLDER [httpx]
+"""
 
 import sys
 import venv
 from importlib.util import find_spec
 from pathlib import Path
 
-PACKAGES = "httpx httpcore h11 anyio sniffio certifi idna exceptiongroup typing_extensions"
+PACKAGES = "certifi httptools idna"
+if "httpx" in sys.argv[2:]:
+    PACKAGES += " httpx httpcore h11 anyio sniffio exceptiongroup typing_extensions"
 
 venv.create(sys.argv[1], symlinks=True)
 target = next(Path(sys.argv[1]).glob("lib/*/site-packages"))

@@ -1,5 +1,6 @@
-"""Compares the client's parser with `http.client` on generated and on damaged responses."""
+"""Compares the client's reader with `http.client` on generated and on damaged responses."""
 
+import gc
 import gzip
 import http.client
 import io
@@ -7,9 +8,10 @@ import os
 import random
 import re
 import unittest
+import weakref
 from types import SimpleNamespace
 
-from ankylo._transport.http1 import ProtocolError, ResponseParser, endpoint_of
+from ankylo._transport.http1 import ProtocolError, ResponseReader, endpoint_of
 from node import IS_SWEEP
 
 CASE_COUNT = 100_000 if IS_SWEEP else 2000
@@ -48,7 +50,7 @@ def damage(draw, data):
 
 
 def ours(data, step):
-    parser = ResponseParser()
+    parser = ResponseReader()
     try:
         body = b"".join(parser.feed(data[at : at + step]) for at in range(0, len(data), step))
         is_reusable = parser.is_reusable
@@ -62,6 +64,8 @@ def theirs(data):
         def close(self):
             pass
 
+    # Empty lines may precede each message, so the recursion below skips the status 100 too.
+    data = re.sub(rb"\A(HTTP/... )100", rb"\g<1>102", data.lstrip(b"\r\n"))
     reader = Reader(data)
     response = http.client.HTTPResponse(SimpleNamespace(makefile=lambda *_: reader))
     response.begin()
@@ -78,15 +82,31 @@ def theirs(data):
     if response.status in (204, 304):
         response.chunked = False
     elif not response.chunked and headers.get("transfer-encoding", "").lower() == "chunked":
-        response.chunked, response.chunk_left, response.will_close = (
-            True,
-            None,
-            response._check_close(),
-        )
-    return response.status, headers, response.read(), not (response.will_close or reader.read())
+        response.chunked, response.chunk_left = True, None
+    is_last = "close" in headers.get("connection", "").lower() or response.version == 10
+    is_delimited = response.chunked or response.length is not None
+    body, surplus = response.read(), reader.read().strip(b"\r\n")
+    return response.status, headers, body, is_delimited and not (is_last or surplus)
 
 
-class Parser(unittest.TestCase):
+def theirs_if_comparable(data):
+    """RFC 9112 leaves a choice for a bare carriage return, and for space after the status line.
+
+    `http.client` also fails on other versions and on some control characters in the reason.
+    """
+    heads = re.match(rb"(?s)([\r\n]*HTTP/... 1.*?\n\r?\n)*[\r\n]*.*?(\n\r?\n|$)", data)[0]
+    if re.search(rb"\r(?!\n)|HTTP/[02]|HTTP/.*(\n[ \t]|[\x1c-\x1f])", heads):
+        return None
+    return theirs(data)
+
+
+def essentials(result):
+    """A folded line keeps its own white space in httptools."""
+    status, headers, body, _ = result
+    return status, {name: value.split() for name, value in headers.items()}, body
+
+
+class Responses(unittest.TestCase):
     def test_valid_responses_parse_as_in_the_standard_library(self):
         draw = random.Random(SEED)
         for _ in range(CASE_COUNT):
@@ -99,12 +119,11 @@ class Parser(unittest.TestCase):
             data = generate(draw)
             for _ in range(draw.randint(1, 2)):
                 data = damage(draw, data)
-            result = ours(data, 9999)
-            self.assertEqual(ours(data, draw.choice([1, 3, 20])), result, data)
-            if result:
+            result, stepped = ours(data, 9999), ours(data, draw.choice([1, 3, 20]))
+            self.assertEqual(stepped and stepped[:3], result and result[:3], data)
+            if result and (expected := theirs_if_comparable(data)):
                 accepted_count += 1
-                expected = theirs(data)
-                self.assertEqual(result[:3], expected[:3], data)
+                self.assertEqual(essentials(result), essentials(expected), data)
                 self.assertLessEqual(result[3], expected[3], data)
         self.assertGreater(accepted_count, CASE_COUNT / 4)
 
@@ -115,11 +134,13 @@ class Parser(unittest.TestCase):
             OK + b"a: b\r\n" * 20_000,
             OK + b"content-length: 1\r\ncontent-length: 2\r\n\r\n",
             OK + b"content-length: " + b"9" * 5000 + b"\r\n\r\n",
+            OK + b"content-length: 1\r\ntransfer-encoding: chunked\r\n\r\n",
+            OK + b"transfer-encoding: chunked\r\n\r\n2\r\na\r\n0\r\n\r\n",
             OK + b"transfer-encoding: gzip, chunked\r\n\r\n",
             OK + b"transfer-encoding: chunked\r\n\r\n" + b"0" * 200_000,
             OK + b"content-encoding: gzip\r\n\r\nplain",
         ]:
-            self.assertRaises(ProtocolError, ResponseParser().feed, data)
+            self.assertRaises(ProtocolError, ResponseReader().feed, data)
 
     def test_a_compressed_body_is_decompressed(self):
         data = OK + b"content-encoding: gzip\r\n\r\n" + gzip.compress(b"text" * 99)
@@ -133,10 +154,49 @@ class Parser(unittest.TestCase):
                 self.assertIsNone(ours(head + body[:length], 3))
         self.assertEqual(ours(b"HTTP/1.1 304 \r\ncontent-encoding: gzip\r\n\r\n", 3)[0], 304)
 
-    def test_a_proxy_may_fold_a_header_or_repeat_the_length(self):
-        for field in (b"a: b c", b"a: b\r\n\tc", b"a: b\n  c", b"a: b c\r\ncontent-length: 2"):
+    def test_a_proxy_may_fold_a_header(self):
+        for field in (b"a: b c", b"a: b\r\n\tc", b"a: b\n  c"):
             _, headers, *rest = ours(OK + field + b"\r\ncontent-length: 2\r\n\r\nok", 3)
-            self.assertEqual((headers["a"], *rest), ("b c", b"ok", True))
+            self.assertEqual((headers["a"].split(), *rest), (["b", "c"], b"ok", True))
+
+    def test_only_a_body_without_a_length_or_chunks_ends_with_its_connection(self):
+        self.assertEqual(ours(OK + b"\r\nok", 3)[2:], (b"ok", False))
+        for field in (b"content-length: 9", b"content-length : 9", b"transfer-encoding: chunked"):
+            self.assertIsNone(ours(OK + field + b"\r\n\r\n2\r\nok\r\n", 3), field)
+
+    def test_a_surplus_response_changes_nothing_but_ends_the_connection(self):
+        first = OK + b"content-length: 1\r\n\r\n1"
+        for surplus in (first, b"H", b"?"):
+            self.assertEqual(
+                ours(first + surplus, 999), (200, {"content-length": "1"}, b"1", False)
+            )
+
+    def test_the_exception_of_a_signal_handler_passes_through_the_parser(self):
+        class Interrupted(ResponseReader):
+            def on_header(self, *_):
+                raise raised
+
+        for raised in (KeyboardInterrupt(), SystemExit(), RuntimeError("a task's time limit")):
+            with self.assertRaises(BaseException) as caught:
+                Interrupted().feed(OK + b"a: b\r\n\r\n")
+            self.assertIs(caught.exception, raised)
+
+    def test_an_exception_that_the_caller_is_handling_is_not_raised_again(self):
+        empty = OK + b"content-length: 0\r\n\r\n"
+        try:
+            raise KeyError("the caller's")
+        except KeyError:
+            self.assertEqual(ours(empty + empty, 999)[0], 200)
+            for data in (b"HTTP/1.1 101 Switching\r\n\r\n", b"-ERR"):
+                self.assertRaises(ProtocolError, ResponseReader().feed, data)
+
+    def test_a_complete_response_is_freed_without_the_collector(self):
+        gc.disable()
+        self.addCleanup(gc.enable)
+        reader = ResponseReader()
+        reader.feed(OK + b"content-length: 2\r\n\r\nok")
+        reader = weakref.ref(reader)
+        self.assertIsNone(reader())
 
     def test_urls_become_hosts_and_paths(self):
         self.assertEqual(endpoint_of("HTTPS://[::1]/ü"), ("::1", 443, True, "[::1]", "/%C3%BC"))

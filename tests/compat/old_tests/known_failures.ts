@@ -687,4 +687,22 @@ export const knownFailures: readonly KnownFailure[] = [
       ]],
     },
   },
+  {
+    // The tests package the client, and compare its former parser with the standard library's.
+    change: "The Python client needs `httptools`",
+    tests: {
+      "tests/client/python_test.ts": [
+        "Python: setuptools builds the same wheel from the source archive",
+      ],
+    },
+    edits: {
+      "tests/client/python_environment.ts": [["env: { PATH:", "env: { PYTHON: python, PATH:"]],
+      "tests/client/python/environment.py": [['"httpx httpcore', '"httptools httpx httpcore']],
+      "tests/client/python/test_http1.py": [
+        ["ResponseParser", "ResponseReader"],
+        ["def test_damaged_responses", "def former_damaged_responses"],
+        ["def test_a_proxy_may_fold", "def former_a_proxy_may_fold"],
+      ],
+    },
+  },
 ];

@@ -1,23 +1,18 @@
-"""HTTP/1.1 messages (RFC 9112), without I/O. A response with ambiguous framing is an error."""
+"""Encodes HTTP/1.1 requests, and collects the responses that httptools parses. It has no I/O."""
 
 import functools
-import re
+import sys
 import zlib
-from typing import Literal, NamedTuple
+from typing import NamedTuple, NoReturn
 from urllib.parse import quote, urlsplit
+
+import httptools  # type: ignore[import-untyped, unused-ignore]
 
 from .._core.errors import InvalidError
 from .._core.runtime import HttpRequest
 
-_HEAD_BYTES_MAX = 100 * 1024
-_FIELD = r"[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\0\r\n]*"
-_HEAD = re.compile(rf"HTTP/1\.[01] [1-9][0-9][0-9](?: [\t -~\x80-\xff]*)?(?:\r\n{_FIELD})*")
-# nginx sends a header in several lines if its configuration has it so.
-_FOLD = re.compile(r"\r?\n[ \t]+")
-_TRAILER = re.compile(_FIELD)
-_CHUNK_SIZE = re.compile(r"([0-9A-Fa-f]{1,15})[ \t]*(?:;[^\r\n]*)?")
-
-_State = Literal["head", "body", "until close", "size", "chunk", "chunk end", "trailer", "done"]
+# httptools would buffer a header of any length.
+_FRAMING_BYTES_MAX = 100 * 1024
 
 
 class ProtocolError(OSError):
@@ -67,124 +62,126 @@ def encode_request(endpoint: Endpoint, request: HttpRequest) -> bytes:
     return head.encode("latin-1") + content
 
 
-class ResponseParser:
-    """Parses the response to one request other than HEAD. `status` is 0 until its headers end."""
+class ResponseReader:
+    """Collects the response to one request other than HEAD. `status` is 0 until its headers end.
+
+    httptools calls the methods whose names begin with `on_`.
+    """
 
     def __init__(self) -> None:
         self.status = 0
         self.headers: dict[str, str] = {}
-        self._state: _State = "head"
-        self._buffer = b""
-        self._position = 0
-        # The bytes that the body or the chunk still lacks.
-        self._missing_count = 0
-        self._is_persistent = False
+        self.is_done = False
+        # Whether the connection can carry another request.
+        self.is_reusable = False
+        self._parts: list[bytes] = []
+        self.on_body = self._parts.append
+        # The bytes received since the last part of the body.
+        self._framing_count = 0
         self._inflater: zlib._Decompress | None = None
-
-    @property
-    def is_done(self) -> bool:
-        return self._state == "done"
-
-    @property
-    def is_reusable(self) -> bool:
-        """Whether the connection can carry another request."""
-        return self.is_done and self._is_persistent and self._position == len(self._buffer)
+        self._stop_reason: str | None = None
+        self._parser = httptools.HttpResponseParser(self)
+        # RFC 9112 lets a client accept these. nginx sends a header in several lines, with bare line
+        # feeds, if its configuration has it so.
+        self._parser.set_dangerous_leniencies(
+            lenient_headers=True,
+            lenient_optional_cr_before_lf=True,
+            lenient_spaces_after_chunk_size=True,
+        )
 
     def feed(self, data: bytes) -> bytes:
         """Take received bytes, or none at the connection's end. Return those of the body."""
-        if not data:
-            if self._state not in ("until close", "done"):
-                raise ProtocolError("the connection closed before the end of the response")
-            self._state, self._is_persistent = "done", False
-        self._buffer, self._position = self._buffer[self._position :] + data, 0
-        parts = []
-        while self._state != "done" and self._position < len(self._buffer):
-            if self._state in ("body", "chunk", "until close"):
-                parts.append(self._take_content())
-            elif (text := self._take_text()) is None:
-                break
-            elif self._state == "head":
-                self._parse_head(text)
-            else:
-                self._parse_chunk_line(text)
-        return self._decompressed(b"".join(parts))
-
-    def _decompressed(self, content: bytes) -> bytes:
-        if not self._inflater:
-            return content
-        try:
-            body = self._inflater.decompress(content)
-        except zlib.error as error:
-            raise ProtocolError("the response cannot be decompressed") from error
-        if self.is_done and not self._inflater.eof:
-            raise ProtocolError("the compressed response is incomplete")
-        return body
-
-    def _take_content(self) -> bytes:
-        if self._state == "until close":
-            part = self._buffer[self._position :]
+        if self.is_done:
+            self.is_reusable = False
+            return b""
+        if data:
+            self._parse(data)
+        elif self.status and not self.headers.keys() & {"content-length", "transfer-encoding"}:
+            self.is_done = True
         else:
-            part = self._buffer[self._position : self._position + self._missing_count]
-            self._missing_count -= len(part)
-            if self._missing_count == 0:
-                self._state = "done" if self._state == "body" else "chunk end"
-        self._position += len(part)
-        return part
-
-    def _take_text(self) -> str | None:
-        """Return the head, or a line between chunks, once it is complete."""
-        start, ending = self._position, b"\r\n\r\n" if self._state == "head" else b"\r\n"
-        end = self._buffer.find(ending, start, start + _HEAD_BYTES_MAX)
-        if end >= 0:
-            self._position = end + len(ending)
-            return self._buffer[start:end].decode("latin-1")
-        if len(self._buffer) - start >= _HEAD_BYTES_MAX:
+            raise ProtocolError("the connection closed before the end of the response")
+        content = b"".join(self._parts)
+        self._parts.clear()
+        self._framing_count = 0 if content else self._framing_count + len(data)
+        if self.is_done:
+            # The two refer to each other, which would leave every response to the collector.
+            del self._parser
+        elif self._framing_count > _FRAMING_BYTES_MAX:
             raise ProtocolError("the response's headers are too long")
-        if self._state == "head" and not b"HTTP/".startswith(self._buffer[start : start + 5]):
-            raise ProtocolError("the response is not HTTP: check the URL's scheme and port")
-        return None
+        return self._decompressed(self._inflater, content) if self._inflater else content
 
-    def _parse_head(self, head: str) -> None:
-        if "\n " in head or "\n\t" in head:
-            status_line, ending, fields = head.partition("\n")
-            head = status_line + ending + _FOLD.sub(" ", fields)
-        if not _HEAD.fullmatch(head) or (status := int(head[9:12])) == 101:
-            raise ProtocolError("the response's headers are malformed")
+    def on_message_begin(self) -> None:
+        if self.is_done:
+            self._stop("the response is followed by another")
+
+    def on_header(self, raw_name: bytes, raw_value: bytes) -> None:
+        # Trailers arrive here as well.
+        if not self.status:
+            name = raw_name.lower().decode("latin-1")
+            # The leniency allows it, and httptools would frame the body by such a header.
+            if " " in name:
+                self._stop("the name of a header has a space")
+            value = raw_value.strip(b" \t").decode("latin-1")
+            self.headers[name] = f"{self.headers[name]}, {value}" if name in self.headers else value
+
+    def on_headers_complete(self) -> None:
+        status, headers = self._parser.get_status_code(), self.headers
+        if status < 100 or status == 101:
+            self._stop(f"the response has the status {status}")
         if status < 200:
+            headers.clear()
             return
-        headers = self.headers
-        for line in head.split("\r\n")[1:]:
-            name, _, value = line.partition(":")
-            name, value = name.lower(), value.strip(" \t")
-            headers[name] = f"{headers[name]}, {value}" if name in headers else value
-        is_closing = "close" in headers.get("connection", "").lower()
-        self._is_persistent = head.startswith("HTTP/1.1") and not is_closing
-        self._state = "done" if status in (204, 304) else self._begin_body()
-        if not self.is_done and headers.get("content-encoding", "").lower() in ("gzip", "deflate"):
-            # This window size accepts the header of either format.
-            self._inflater = zlib.decompressobj(32 + zlib.MAX_WBITS)
+        if status not in (204, 304):
+            self._begin_body()
         self.status = status
 
-    def _begin_body(self) -> _State:
-        length, coding = self.headers.get("content-length"), self.headers.get("transfer-encoding")
-        if coding is not None:
-            if coding.lower() != "chunked":
-                raise ProtocolError("the response has an unknown transfer coding")
-            self._is_persistent &= length is None
-            return "size"
-        if length is None:
-            return "until close"
-        length, *others = set(length.split(", "))
-        if others or not length.isdecimal() or len(length) > 18:
-            raise ProtocolError("the response has an invalid length")
-        self._missing_count = int(length)
-        return "body" if self._missing_count else "done"
+    def on_message_complete(self) -> None:
+        if self.status:
+            # httptools overlooks the option before a tab.
+            is_closing = "close" in self.headers.get("connection", "").lower()
+            self.is_done = True
+            self.is_reusable = self._parser.should_keep_alive() and not is_closing
 
-    def _parse_chunk_line(self, line: str) -> None:
-        if self._state == "size" and (size := _CHUNK_SIZE.fullmatch(line)):
-            self._missing_count = int(size[1], 16)
-            self._state = "chunk" if self._missing_count else "trailer"
-        elif self._state != "size" and not line:
-            self._state = "done" if self._state == "trailer" else "size"
-        elif self._state != "trailer" or not _TRAILER.fullmatch(line):
-            raise ProtocolError("the response has a malformed chunk")
+    def _begin_body(self) -> None:
+        headers = self.headers
+        if (coding := headers.get("transfer-encoding")) is not None:
+            if coding.lower() != "chunked":
+                self._stop("the response has an unknown transfer coding")
+            # Otherwise a chunk that lacks a byte would end with its carriage return.
+            self._parser.set_dangerous_leniencies(
+                lenient_headers=False, lenient_optional_cr_before_lf=False
+            )
+        is_compressed = headers.get("content-encoding", "").lower() in ("gzip", "deflate")
+        if is_compressed and headers.get("content-length") != "0":
+            # This window size accepts the header of either format.
+            self._inflater = zlib.decompressobj(32 + zlib.MAX_WBITS)
+
+    def _stop(self, reason: str) -> NoReturn:
+        """End the parsing from within a callback."""
+        self._stop_reason = reason
+        raise ProtocolError(reason)
+
+    def _parse(self, data: bytes) -> None:
+        handled = sys.exc_info()[1]
+        try:
+            self._parser.feed_data(data)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+            self.is_reusable = False
+            # What a signal handler raises during a callback becomes the error's context, unless
+            # Python replaces that with an exception that the caller is handling.
+            raised = error.__context__
+            if raised is not None and raised is not handled and not self._stop_reason:
+                raise raised from None
+            # Surplus bytes cost only the connection.
+            if not self.is_done:
+                advice = "" if self.status else ". Check the URL's scheme and port"
+                raise ProtocolError(self._stop_reason or f"invalid HTTP: {error}{advice}") from None
+
+    def _decompressed(self, inflater: "zlib._Decompress", content: bytes) -> bytes:
+        try:
+            body = inflater.decompress(content)
+        except zlib.error as error:
+            raise ProtocolError("the response cannot be decompressed") from error
+        if self.is_done and not inflater.eof:
+            raise ProtocolError("the compressed response is incomplete")
+        return body

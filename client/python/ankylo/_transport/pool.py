@@ -8,7 +8,7 @@ from typing import Protocol
 
 from .._core.clock import now
 from .._core.runtime import Event, HttpRequest, NetworkError, Response, is_certificate_error
-from .http1 import Endpoint, ResponseParser, encode_request, endpoint_of
+from .http1 import Endpoint, ResponseReader, encode_request, endpoint_of
 from .trust import Trust
 
 # A firewall may forget an idle connection without telling either end.
@@ -112,11 +112,11 @@ class _Response:
         self._pool = pool
         self._url = url
         self._stream = stream
-        self._parser = ResponseParser()
+        self._reader = ResponseReader()
         self._unread = b""
         self._is_closed = self._is_broken = False
         self.status = 0
-        self.headers = self._parser.headers
+        self.headers = self._reader.headers
 
     async def begin(self, message: bytes, timeout: float) -> None:
         """Send the request, and receive the headers."""
@@ -128,14 +128,14 @@ class _Response:
             timeout = 0 if isinstance(error, TimeoutError) else timeout
         deadline = now() + timeout
         await self._receive(timeout)
-        while not self._parser.status:
+        while not self._reader.status:
             if now() > deadline:
                 raise NetworkError("the response is too slow", "timeout")
             await self._receive(deadline - now())
-        self.status = self._parser.status
+        self.status = self._reader.status
 
     async def read(self, timeout: float) -> bytes:
-        while not self._unread and not self._parser.is_done:
+        while not self._unread and not self._reader.is_done:
             await self._receive(timeout)
         chunk, self._unread = self._unread, b""
         return chunk
@@ -150,14 +150,14 @@ class _Response:
         if self._is_closed:
             return
         self._is_closed = True
-        if self._parser.is_reusable and not self._is_broken:
+        if self._reader.is_reusable and not self._is_broken:
             self._pool.put_back(self._url, self._stream)
         else:
             self._stream.close()
 
     async def _receive(self, timeout: float) -> None:
         try:
-            self._unread = self._parser.feed(await self._stream.receive(timeout))
+            self._unread = self._reader.feed(await self._stream.receive(timeout))
         except OSError as error:
             # The other connections have probably failed too, and each would cost an attempt.
             if not self._is_broken:
