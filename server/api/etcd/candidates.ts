@@ -82,7 +82,7 @@ export async function predecessorOf(
  * @returns Its version; undefined if it is unknown, or after the signal has aborted.
  */
 export async function nextChange(
-  { context, owner }: MainExchange,
+  exchange: MainExchange,
   spans: readonly Span[],
   { from, signal }: { readonly from: number; readonly signal: AbortSignal },
 ): Promise<number | undefined> {
@@ -90,7 +90,12 @@ export async function nextChange(
   const { promise, resolve, reject } = Promise.withResolvers<number | undefined>();
   const end = (): void => resolve(undefined);
   const watchers = spans.map((range) => {
-    const watcher = new Watcher(context, { range, from, withPrevious: false, owner });
+    const watcher = new Watcher(exchange, {
+      range,
+      from,
+      withPrevious: false,
+      owner: exchange.owner,
+    });
     watcher.follow({
       deliver(events, through) {
         if (events.length > 0) resolve(events[0].version);

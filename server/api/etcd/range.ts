@@ -45,7 +45,10 @@ const noBytes = new Uint8Array(0);
 export function readRangeAt(request: RangeRequest, current: Snapshot): MaybePromise<RangeResult> {
   if (request.revision <= 0n) return readRange(request, current);
   return checkRevision(request.revision, current).then(async () => {
-    using past = new Snapshot(current.store, Number(request.revision));
+    const { store } = current;
+    const revision = Number(request.revision);
+    const version = await store.permittedVersion?.(spanOf(request), revision) ?? revision;
+    using past = new Snapshot(store, version);
     return await readRange(request, past);
   });
 }

@@ -8,6 +8,8 @@
  */
 import { type MemoryPool, runSteps } from "../../../storage/env/mod.ts";
 import { submit } from "../../requests/access/gate.ts";
+import { permittedVersion, unrestrictedFrom } from "../../requests/access/history_bounds.ts";
+import type { KeyRange } from "../../node/mod.ts";
 import { expansions } from "../../config/memory_plan.ts";
 import type { AppContext } from "../../requests/context/context.ts";
 import type { MainExchange } from "../../requests/exchange/exchange.ts";
@@ -94,6 +96,14 @@ export class RequestStore implements Store {
 
   get onStep(): () => void {
     return () => this.#exchange.checkInterrupted();
+  }
+
+  get versionMin(): number {
+    return unrestrictedFrom(this.#exchange.caller);
+  }
+
+  permittedVersion(range: KeyRange, revision: number): Promise<number> {
+    return permittedVersion(this.#exchange, range, revision);
   }
 
   notePin(version: number | undefined): void {

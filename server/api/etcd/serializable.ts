@@ -13,7 +13,6 @@ import { currentRevision, isOneKey, Snapshot, spanOf, type Store } from "./snaps
 
 const leaderWaitMsMax = 500;
 const cutOffMs = 2_000;
-const freshness = { kind: "eventual" } as const;
 
 /** Tells whether all operations of a transaction are serializable reads. */
 export function isSerializable({ success, failure }: TxnRequest): boolean {
@@ -40,6 +39,7 @@ export class SerializableReads {
     this.#probe ??= this.#currentRevision(store).catch(this.#onFatal)
       .finally(() => this.#probe = undefined);
     const { database, deadlineMs } = store;
+    const freshness = { kind: "eventual", sessionVersion: store.versionMin } as const;
     const options = { deadlineMs, freshness };
     const only = compare.length + failure.length === 0 && success.length === 1
       ? success[0].requestRange

@@ -36,6 +36,10 @@ export interface Store {
   /** Owner of its snapshots, for operators. */
   readonly owner: string;
   readonly usage?: RequestUsage;
+  /** No serializable read is older. */
+  readonly versionMin?: number;
+  /** Returns the version to read for a revision that the request names. @throws {ShardError} `version_vacuumed` */
+  permittedVersion?(range: KeyRange, revision: number): Promise<number>;
   readonly hasOneShard?: boolean;
   /** Called between the steps of a long read. @throws {RequestError} if the request was cancelled. */
   readonly onStep?: () => void;

@@ -208,10 +208,10 @@ class WatchStream {
   }
 
   #watcherOf({ range, options }: Pick<OpenWatch, "range" | "options">, from: number): Watcher {
-    const { context, owner } = this.#call.exchange;
+    const { exchange, exchange: { owner } } = this.#call;
     const { connection } = this.#account;
     const isCongested = this.#isCongested;
-    return new Watcher(context, {
+    return new Watcher(exchange, {
       range,
       from,
       withPrevious: options.prevKv,

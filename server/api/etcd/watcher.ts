@@ -5,6 +5,8 @@
  *
  * @module
  */
+import type { Caller } from "../../requests/access/caller.ts";
+import { openVisibleWatch } from "../../requests/access/history_bounds.ts";
 import type { AppContext } from "../../requests/context/context.ts";
 import { ShardError, type Watch, type WatchEvent, type WatchRequest } from "../../node/mod.ts";
 import { callMsDefault } from "./call.ts";
@@ -39,6 +41,7 @@ export class Watcher {
   /** The sink has got everything up to this version. */
   position: number;
   readonly #context: Pick<AppContext, "database" | "clock">;
+  readonly #caller: Caller;
   readonly #request: WatchRequest;
   #watch: Watch | undefined;
   #wantedVersion = 0;
@@ -47,10 +50,14 @@ export class Watcher {
 
   /** @param request.from A version that is not in the future. */
   constructor(
-    context: Pick<AppContext, "database" | "clock">,
+    { context, caller }: {
+      readonly context: Pick<AppContext, "database" | "clock">;
+      readonly caller: Caller;
+    },
     request: WatchRequest & { readonly from: number },
   ) {
     this.#context = context;
+    this.#caller = caller;
     this.#request = request;
     this.position = request.from;
   }
@@ -161,7 +168,8 @@ export class Watcher {
     const { position: from } = this;
     const deadlineMs = clock.monotonicMs() + callMsDefault;
     await database.reach(from, { deadlineMs, range: this.#request.range });
-    const watch = this.#watch = await database.watch({ ...this.#request, from });
+    const reader = { context: this.#context, caller: this.#caller, deadlineMs };
+    const watch = this.#watch = await openVisibleWatch(reader, { ...this.#request, from });
     watch.requestProgress?.(this.#wantedVersion);
     while (!this.#isClosed) {
       const end = await this.#deliverNext(watch, sink);

@@ -32,6 +32,7 @@ const levels = {
 type RotateOptions = ServerVerbOptions & { readonly keepOld: string; readonly ttl?: string };
 
 type CreateOptions = ServerVerbOptions & Partial<Record<keyof typeof levels, string[]>> & {
+  readonly create?: string[];
   readonly all?: keyof typeof levels;
   readonly partial?: boolean;
   readonly ttl?: string;
@@ -72,6 +73,7 @@ export function defineToken(command: Command, io: CliIo): void {
     "create",
     "create a token and print its secret. The secret cannot be shown again",
     example,
+    "token create signup --create t/",
   )
     .argument("<name>", "name of the token");
   for (const [level, may] of Object.entries(levels)) {
@@ -79,6 +81,11 @@ export function defineToken(command: Command, io: CliIo): void {
     create.option(`--${level} <prefix>`, help, (one, all: string[] = []) => [...all, one]);
   }
   create
+    .option(
+      "--create <prefix>",
+      "let a sign-up service issue the first token of each new tenant under this prefix",
+      (one, all: string[] = []) => [...all, one],
+    )
     .addOption(
       new Option("--all <level>", "grant this access to all keys").choices(Object.keys(levels)),
     )
@@ -156,7 +163,7 @@ export function defineToken(command: Command, io: CliIo): void {
 
 async function runCreate(io: CliIo, name: string, options: CreateOptions): Promise<void> {
   const { all, partial } = options;
-  const rights: object[] = (["read", "write", "admin"] as const).flatMap((can) =>
+  const rights: object[] = (["read", "write", "admin", "create"] as const).flatMap((can) =>
     (options[can] ?? []).map((prefix) =>
       options.keyBase64 === true
         ? { prefixBase64: keyBytes(prefix, true).toBase64(), can, partial }

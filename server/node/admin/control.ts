@@ -302,9 +302,14 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
       const older = settingsBelowVersion20(command);
       return "isDone" in older ? Promise.resolve(older) : this.#runAtLeader(older, options);
     }
-    if (command.kind === "access" && command.change.step === "limit" && parts.mark.version < 20) {
-      const reason = "A rate limit cannot be changed before the upgrade is finalized";
-      return Promise.resolve({ isDone: false, code: "upgrading", reason });
+    if (command.kind === "access" && parts.mark.version < 20) {
+      const { change } = command;
+      const refused = change.step === "limit"
+        ? "A rate limit cannot be changed"
+        : change.step === "create" && change.token.rights.some(({ can }) => can === "create") &&
+          "The create permission cannot be granted";
+      const reason = `${refused} before the upgrade is finalized`;
+      if (refused) return Promise.resolve({ isDone: false, code: "upgrading", reason });
     }
     if (command.kind !== "remove") return this.#runAtLeader(command, options);
     return followRemoval(

@@ -7,7 +7,8 @@
  *
  * A given token named `db.NAME` opens the database NAME of Deno KV, and nothing else.
  *
- * A verified client certificate stands for the token that has its common name. A given token takes precedence.
+ * A verified client certificate stands for the token that has its common name, unless a tenant or a sign-up service
+ * has issued that. A given token takes precedence.
  *
  * A verified JWT stands for the token that its rule names, which is never a given one or a tenant's. See `jwt/`.
  *
@@ -19,7 +20,7 @@
  * @module
  */
 import { hash, randomBytes } from "node:crypto";
-import { type MadeToken, ratesOf } from "../../node/mod.ts";
+import { hasTrustedName, type MadeToken, ratesOf } from "../../node/mod.ts";
 import type { Timer } from "../../../storage/env/mod.ts";
 import type { WorkerContext } from "../context/context.ts";
 import { RequestError } from "../../formats/errors.ts";
@@ -240,16 +241,23 @@ export class Authenticator {
     return this.#waiting.promise;
   }
 
-  /** Tells whether a token has a name, or may have it while the node is behind. An expired token counts. */
+  /** Tells whether a name selects a token, or may do so while the node is behind. An expired token counts. */
   mayHave(name: string): boolean {
     const { isAccessBehind, access } = this.#context.cluster;
+    const made = access.tokens.named(name);
     return isAccessBehind || this.#givenNamed(name) !== undefined ||
-      access.tokens.named(name) !== undefined;
+      (made !== undefined && hasTrustedName(made));
   }
 
   /** Returns the holder of the valid token of a name, without recording a use. */
   named(name: string): Caller | undefined {
     return this.#named(name);
+  }
+
+  /** Like `named`, for a certificate or the default token. */
+  selected(name: string): Holder | undefined {
+    const caller = this.#named(name);
+    return caller?.made === undefined || hasTrustedName(caller.made) ? caller : undefined;
   }
 
   /** Follows the state of the cluster and its time. */
@@ -343,13 +351,14 @@ export class Authenticator {
 
   #findNamed(name: string): Holder {
     if (this.#isBehind && this.#givenNamed(name) === undefined) throw this.#behindError();
-    const caller = this.#named(name);
+    const caller = this.selected(name);
     if (caller === undefined) {
       this.#noteRejection(
         this.#expired.values().find((one) => one.kind === "token" && one.name === name),
       );
       const message = "Authentication failed: the certificate's common name or " +
-        "--etcd-default-token names no access token, or one that has expired or was revoked";
+        "--etcd-default-token names no access token, or one that has expired or was revoked, " +
+        "or one that a tenant or a sign-up service has issued";
       throw new RequestError("unauthorized", message);
     }
     if (caller.made !== undefined) this.uses.note(caller.id);
@@ -379,10 +388,9 @@ export class Authenticator {
         `maps to the token ${name}, which does not exist, has expired, or is a root token`,
       );
     }
-    // Any tenant can take a free name, and would so undo a revocation and select the JWT's permissions.
-    if (caller.tenant !== caller.id) {
+    if (caller.made !== undefined && !hasTrustedName(caller.made)) {
       throw refusal(
-        `maps to the token ${name}, which a tenant has issued; issue it with a root token instead`,
+        `maps to the token ${name}, which a tenant has issued, or a sign-up service; issue it with a root token instead`,
       );
     }
     this.uses.note(caller.id);

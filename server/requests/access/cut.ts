@@ -3,16 +3,33 @@
  *
  * A route calls `cutRange` once, which refuses or marks the answer. It reads through `readsOf`, which cuts each range
  * again: so neither a cursor nor the leap over a folder can lead outside. Several parts of a range are read as one
- * query, and so at one version.
+ * query, and so at one version. At an old version, the keys that `history_bounds.ts` hides are cut out too.
  *
  * @module
  */
-import { type KeyRange, prefixRange, type QueryOptions, rangeReads } from "../../node/mod.ts";
+import {
+  type Drop,
+  type KeyRange,
+  prefixRange,
+  type QueryOptions,
+  type RangeReadOptions,
+  rangeReads,
+  type RangeRequest,
+  type RangeResult,
+} from "../../node/mod.ts";
 import type { RequestError } from "../../formats/errors.ts";
 import { keyShown, prefixDetails } from "../../formats/keys.ts";
 import { pageSizeBytesMax } from "../../formats/limits.ts";
+import {
+  hiddenAt,
+  hiddenVersionError,
+  keyBoundsOf,
+  openVisibleWatch,
+  raisedVersion,
+  unrestrictedFrom,
+} from "./history_bounds.ts";
 import { meteredReads, type RangeReads } from "./metered_reads.ts";
-import { forbidden, type Span } from "./rights.ts";
+import { forbidden, Rights, type Span } from "./rights.ts";
 import type { RequestView } from "./request_view.ts";
 
 /**
@@ -29,10 +46,77 @@ export function cutRange(exchange: RequestView, range: KeyRange): KeyRange {
   return hullOf(parts);
 }
 
-/** Returns the reads of a caller. They know no key that it may not read. */
+/**
+ * Returns the version at which to list a range, for a request that names `version`. If some keys are hidden there, the
+ * answer says so.
+ *
+ * @throws {ShardError} `version_vacuumed` if all are.
+ */
+export async function cutPast(
+  exchange: RequestView,
+  range: KeyRange,
+  version: number,
+): Promise<number> {
+  const at = raisedVersion(exchange.caller, version);
+  const hidden = await hiddenAt(exchange, range, at);
+  if (hidden.length === 0) return at;
+  if (rightsWithout(exchange, hidden).cut(range).length === 0) throw hiddenVersionError(hidden);
+  exchange.response.isCut = true;
+  return at;
+}
+
+/**
+ * Returns the reads of a caller. They know no key that it may not read, and no version that is hidden from it. A read
+ * of the writes since a version must take that version from `permittedVersion`.
+ */
 export function readsOf(exchange: RequestView): RangeReads {
-  const { rights } = exchange.caller;
+  const { caller } = exchange;
   const database = meteredReads(exchange);
+  const present = readsWithin(exchange, database, caller.rights);
+  const from = unrestrictedFrom(caller);
+  if (from === 0) return present;
+  const atVersion = <Found>(
+    range: KeyRange,
+    { snapshot, at }: Pick<QueryOptions, "snapshot" | "at">,
+    read: (reads: RangeReads) => Promise<Found>,
+  ): Promise<Found> => {
+    const version = snapshot?.version ?? at ?? from;
+    return version >= from ? read(present) : hiddenAt(exchange, range, version)
+      .then((hidden) => read(readsWithin(exchange, database, rightsWithout(exchange, hidden))));
+  };
+  return {
+    query: (range, options) => atVersion(range, options, (reads) => reads.query(range, options)),
+    scan: (range, options) => atVersion(range, options, (reads) => reads.scan(range, options)),
+    count: (range, options) => atVersion(range, options, (reads) => reads.count(range, options)),
+    read: (name, request, options) =>
+      atVersion(request.range, options, (reads) => reads.read(name, request, options)),
+    watch: (request) => openVisibleWatch(exchange, { ...request, within: caller.rights.cut({}) }),
+  };
+}
+
+/** Reads a page of conflicts, without the writes that had lost when their key's history became hidden. */
+export async function readConflicts(
+  exchange: RequestView,
+  request: RangeRequest<"conflicts">,
+  options: RangeReadOptions,
+): Promise<RangeResult<"conflicts">> {
+  const reads = readsOf(exchange);
+  const bounds = await keyBoundsOf(exchange, request.range);
+  if (bounds === undefined) return await reads.read("conflicts", request, options);
+  for (let { after } = request;;) {
+    const page = await reads.read("conflicts", { ...request, after, withDetails: true }, options);
+    const conflicts = page.conflicts.filter(({ key, lostAt = 0 }) => lostAt > bounds(key));
+    if (conflicts.length > 0 || !page.hasMore) return { ...page, conflicts };
+    const { key, name } = page.conflicts[page.conflicts.length - 1];
+    after = { key, name };
+  }
+}
+
+function rightsWithout({ caller }: RequestView, hidden: readonly Drop[]): Rights {
+  return new Rights(caller.rights.granted, hidden.map(({ prefix }) => prefix));
+}
+
+function readsWithin(exchange: RequestView, database: RangeReads, rights: Rights): RangeReads {
   if (rights.isAll || rights.covers("read", {})) return database;
   const within = rights.cut({});
   const query = (range: KeyRange, options: QueryOptions) => {

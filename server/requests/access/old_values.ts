@@ -18,6 +18,7 @@ import {
 } from "../../node/mod.ts";
 import { keyDetails, keyShown } from "../../formats/keys.ts";
 import { verbatimPreference } from "../../formats/preferences.ts";
+import { visibleHistory } from "./history_bounds.ts";
 import type { RequestView } from "./request_view.ts";
 import { forbidden } from "./rights.ts";
 
@@ -74,14 +75,16 @@ function isUnreadable(key: string, value: NewValue): boolean {
 }
 
 async function isInHistory(
-  { context: { database }, deadlineMs }: RequestView,
+  request: RequestView,
   key: string,
   { bytes, contentType }: NewValue,
 ): Promise<boolean> {
+  const { context: { database }, deadlineMs } = request;
   const options = { deadlineMs, limit: pageVersionCount, sizeBytesMax: pageSizeBytes };
   let before: number | undefined;
   while (true) {
-    const { versions, hasMore } = await database.history(key, { ...options, before });
+    const page = await database.history(key, { ...options, before });
+    const { versions, hasMore } = await visibleHistory(request, key, page);
     const isFound = versions.some(({ value }) =>
       value?.contentType === contentType && Buffer.compare(value.bytes, bytes) === 0
     );

@@ -30,11 +30,13 @@ export class Rights {
   readonly isAll: boolean;
   readonly #spans: Readonly<Record<RightLevel, readonly Span[]>>;
 
-  constructor(granted: readonly Right[]) {
+  /** @param hidden Prefixes that may not be read, whatever is granted. */
+  constructor(granted: readonly Right[], hidden: readonly string[] = []) {
     this.granted = granted;
-    this.isAll = granted.some(({ prefix, can }) => prefix === "" && can === "admin");
+    this.isAll = hidden.length === 0 &&
+      granted.some(({ prefix, can }) => prefix === "" && can === "admin");
     this.#spans = {
-      read: spansOf(granted, "read"),
+      read: spansWithout(spansOf(granted, "read"), joinedSpans(hidden)),
       write: spansOf(granted, "write"),
       admin: spansOf(granted, "admin"),
     };
@@ -95,11 +97,30 @@ export function forbidden(needs: RightLevel, subject: string, details: object = 
 }
 
 function spansOf(granted: readonly Right[], level: RightLevel): Span[] {
-  const prefixes = granted
-    .filter(({ can }) => rightLevels.indexOf(can) >= rightLevels.indexOf(level))
-    .map(({ prefix }) => prefix).sort();
+  const levels: readonly string[] = rightLevels.slice(rightLevels.indexOf(level));
+  return joinedSpans(granted.filter(({ can }) => levels.includes(can)).map(({ prefix }) => prefix));
+}
+
+/** Subtracts gaps from spans. Each list is sorted and disjoint. */
+function spansWithout(spans: Span[], gaps: readonly Span[]): Span[] {
+  if (gaps.length === 0) return spans;
+  return spans.flatMap((span) => {
+    const parts: Span[] = [];
+    let { start } = span;
+    for (const gap of gaps) {
+      if (span.end !== undefined && gap.start >= span.end) break;
+      if (start < gap.start) parts.push({ start, end: gap.start });
+      if (gap.end === undefined) return parts;
+      if (start < gap.end) start = gap.end;
+    }
+    if (span.end === undefined || start < span.end) parts.push({ start, end: span.end });
+    return parts;
+  });
+}
+
+function joinedSpans(prefixes: readonly string[]): Span[] {
   const spans: Span[] = [];
-  for (const start of prefixes) {
+  for (const start of prefixes.toSorted()) {
     const { end } = prefixRange(start);
     const last = spans.at(-1);
     if (last === undefined || (last.end !== undefined && last.end < start)) {

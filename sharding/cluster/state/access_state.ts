@@ -84,6 +84,7 @@ export type AccessChange =
 export interface AccessRefusal {
   readonly code:
     | "name_taken"
+    | "tenant_exists"
     | "too_many_tokens"
     | "too_many_made"
     | "tokens_too_large"
@@ -287,6 +288,9 @@ function withToken(
   const { id, name, makers, tenant } = token;
   if (tokens.get(id)) return tokens;
   if (makers.length > 1 && !tokens.get(makers[0])) return makerGone;
+  if (token.claimedPrefix !== undefined && tokens.under(token.claimedPrefix).length > 0) {
+    return { code: "tenant_exists", reason: "The tenant has a token" };
+  }
   if (tokens.named(name)) {
     return { code: "name_taken", reason: `A token named ${name} already exists` };
   }

@@ -13,7 +13,8 @@ export type RightLevel = typeof rightLevels[number];
 /** A right on all keys that begin with a prefix, one character a byte. */
 export interface Right {
   readonly prefix: string;
-  readonly can: RightLevel;
+  /** `create` is no level: it allows only sign-ups below the prefix. From protocol 20. */
+  readonly can: RightLevel | "create";
 }
 
 /** A token that was made at run time. */
@@ -30,6 +31,12 @@ export interface MadeToken {
   /** The id of the token whose shares it uses: its own, unless a tenant has made it. */
   readonly tenant: string;
   readonly createdAtMicros: number;
+  /** Set by a sign-up: no other token had a permission within this prefix. */
+  readonly claimedPrefix?: string;
+  /** It reads nothing older. Set by a sign-up, and inherited by the descendants. */
+  readonly historyFrom?: number;
+  /** The last drop of any of its keys before it was issued. It reads nothing that a drop up to there has removed. */
+  readonly lastDropVersion?: number;
   /** Absent if it never expires. */
   readonly expiresAtMicros?: number;
   /** When a rotation last extended its expiry time. */
@@ -70,4 +77,12 @@ export function secretEndsOf(
 ): (readonly [digest: string, endsAtMicros: number])[] {
   const current = [digest, expiresAtMicros] as const;
   return old ? [current, [old.digest, Math.min(old.untilMicros, expiresAtMicros)]] : [current];
+}
+
+/**
+ * Tells whether a certificate, a JWT rule or a setting may select a token by its name. Any tenant or sign-up service
+ * can take a free name, and would so undo a revocation and choose the permissions of those clients.
+ */
+export function hasTrustedName({ id, tenant, claimedPrefix }: MadeToken): boolean {
+  return tenant === id && claimedPrefix === undefined;
 }

@@ -56,6 +56,7 @@ import {
   type Partitioning,
   partitionUnits,
   patternDeclarationCode,
+  userSpace,
   wholeValueFlag,
   withIndexFlags,
 } from "../../../storage/mod.ts";
@@ -109,6 +110,12 @@ export const declaredCountMax = 64;
 
 /** Most drops that the horizons have not passed. Each flush records them all. */
 export const dropCountMax = 4_096;
+
+/** Returns the drops of keys, with prefixes of user keys. The others are those of indexes. */
+export function userDropsOf({ drops }: Pick<Catalog, "drops">): Drop[] {
+  return drops.filter(({ prefix }) => prefix[0] === userSpace)
+    .map(({ prefix, version }) => ({ prefix: userKeyOf(prefix), version }));
+}
 
 /** Returns the number of drops for their limit: each counts once for every 64 bytes of its prefix. */
 export function countDrops(drops: readonly Drop[]): number {

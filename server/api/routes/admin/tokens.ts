@@ -5,7 +5,7 @@
  *
  * Invariants:
  *
- *  1. No caller gets a secret that may do more, lasts longer or runs faster than its own.
+ *  1. No caller gets a secret that may do more, lasts longer or runs faster than its own, except by `sign_up.ts`.
  *  2. A caller sees and ends only tokens whose rights lie where it has `admin`.
  *  3. Each secret that a tenant's `admin` gets ends when that is revoked with those that it has made.
  *
@@ -15,6 +15,7 @@ import { hash, randomBytes } from "node:crypto";
 import {
   type AccessChange,
   accessLimits,
+  countWildcards,
   type MadeToken,
   prefixRange,
   type Right,
@@ -23,6 +24,7 @@ import {
 } from "../../../node/mod.ts";
 import { type Authenticator, madePrefix } from "../../../requests/access/authenticator.ts";
 import { type Caller, tokenEnded } from "../../../requests/access/caller.ts";
+import { boundsOfNewToken } from "../../../requests/access/history_bounds.ts";
 import { checkNewPrefix, isPartialName } from "../../../requests/access/prefix_rule.ts";
 import { forbidden } from "../../../requests/access/rights.ts";
 import { RequestError } from "../../../formats/errors.ts";
@@ -47,6 +49,7 @@ import { encodedBytes, plainBytes, prefixDetails } from "../../../formats/keys.t
 import * as schemas from "../../../formats/schemas.ts";
 import { timeText } from "../../../formats/times.ts";
 import { timeOrNull } from "../../archive_tasks/archive_tasks.ts";
+import { claimOf, confirmClaim, signUpPrefixOf, tenantExists } from "./sign_up.ts";
 import type { TypeOf } from "../../../formats/schema_types.ts";
 
 const { described, listSchema, nullable, objectSchema } = schemas;
@@ -73,7 +76,7 @@ const rightFields = {
   prefixBase64: encodedBytes,
   partial: boolean,
   all: boolean,
-  can: required(word(...rightLevels)),
+  can: required(word(...rightLevels, "create")),
 };
 const createFields = {
   name: required(textField(
@@ -216,13 +219,15 @@ export function tokenRoutes(authenticator: Authenticator) {
       method: "POST",
       path,
       operation: "createToken",
-      traits: traits.localAdmin,
+      // It reads the drops.
+      traits: traits.dataAdmin,
       summary: "Create a token; the secret is returned only once",
       body: { title: "TokenOrder", ...schemaOf(createFields) },
       answer: secretSchema,
-      problems,
+      problems: [...problems, "upgrading"],
       async handle(exchange) {
-        checkIsAdmin(exchange.caller);
+        const { caller } = exchange;
+        if (!caller.rights.granted.some(({ can }) => can === "create")) checkIsAdmin(caller);
         if (!authenticator.hasGiven) {
           const message = "Cannot create a token: this node has none from --access-token or " +
             "--access-token-file, so everybody could be locked out";
@@ -340,7 +345,14 @@ async function create(
   const { name, ttl: ttlMs, ...asked } = readFields(createFields, body);
   if (asked.rights.length === 0) throw unreadable({ field: "rights" }, "it is empty");
   const rights = asked.rights.map((right, place) => readRight(right, `rights[${place}]`));
-  for (const { prefix } of rights) caller.rights.checkPrefix("admin", prefix);
+  // The tokens of a sign-up escape the limits of their issuer.
+  if (!caller.rights.isAll && rights.some(({ can }) => can === "create")) {
+    throw forbidden("admin", "all keys to grant the create permission");
+  }
+  const newTenant = signUpPrefixOf(caller, rights);
+  const claim = newTenant === undefined ? undefined : await claimOf(exchange, newTenant);
+  for (const { prefix } of claim ? [] : rights) caller.rights.checkPrefix("admin", prefix);
+  const bounds = claim ?? await boundsOfNewToken(exchange, rights);
   const id = randomBytes(8).toString("hex");
   const { secret, digest } = newSecret(id);
   const createdAtMicros = Math.floor(cluster.nowMicros());
@@ -354,14 +366,25 @@ async function create(
     rights,
     digest,
     makers: [caller.id, ...earlier],
-    tenant: caller.rights.isAll ? id : caller.tenant,
+    tenant: caller.rights.isAll || claim ? id : caller.tenant,
     createdAtMicros,
+    ...bounds,
     expiresAtMicros: ttlMs === undefined ? undefined : createdAtMicros + ttlMs * 1_000,
-    requestsPerSecond: asked.requestsPerSecond ?? caller.made?.requestsPerSecond,
+    requestsPerSecond: asked.requestsPerSecond ??
+      (claim ? undefined : caller.made?.requestsPerSecond),
   };
-  checkLifetime(caller, token);
-  checkRate(caller, token);
+  if (claim === undefined) {
+    checkLifetime(caller, token);
+    checkRate(caller, token);
+  }
   await run(exchange, { step: "create", token });
+  try {
+    if (claim !== undefined) await confirmClaim(exchange, claim);
+  } catch (error) {
+    // Nobody has the secret, so a token that stays only keeps the name taken.
+    await run(exchange, { step: "revoke", id, withMade: false });
+    throw error;
+  }
   return answerSecret(exchange, token, secret);
 }
 
@@ -414,6 +437,12 @@ function readRight(given: unknown, where: string): Right {
   const place = { field: `${where}.prefix` };
   const prefix = text ?? prefixBase64;
   const allKeysAdvice = 'set "all": true instead (--all LEVEL in the CLI)';
+  if (can === "create" && (prefix?.endsWith("/") !== true || countWildcards(prefix) > 0)) {
+    throw unreadable(
+      place,
+      "the create permission needs the prefix before the tenants' names, such as t/",
+    );
+  }
   if (all === true) {
     if (prefix === undefined) return { prefix: "", can };
     throw unreadable(place, "it cannot be combined with all");
@@ -547,6 +576,8 @@ async function run({ context, deadlineMs }: MainExchange, change: AccessChange):
       throw new RequestError("invalid_request", message, { reason, limit: accessLimits.madeCount });
     case "unknown_token":
       throw new RequestError("not_found", message);
+    case "tenant_exists":
+      throw tenantExists(change.step === "create" ? change.token.claimedPrefix ?? "" : "");
     case "unknown_maker":
       throw tokenEnded();
     case "upgrading":

@@ -22,7 +22,8 @@ import {
 } from "../../../node/mod.ts";
 import { latin1Bytes, latin1Decode, type Steps, sumBy } from "../../../../storage/env/mod.ts";
 import { submit } from "../../../requests/access/gate.ts";
-import { cutRange, readsOf } from "../../../requests/access/cut.ts";
+import { cutRange, readConflicts, readsOf } from "../../../requests/access/cut.ts";
+import { keyBoundsOf, unrestrictedFrom } from "../../../requests/access/history_bounds.ts";
 import { RequestError } from "../../../formats/errors.ts";
 import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import { readProblems, route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
@@ -198,8 +199,8 @@ export const conflictRoutes = tagged("Replication", [
       const { conflicts, hasMore, version } = await resources.memory.read({
         sizeBytesMax: resources.pageSizeBytesMax,
         read: (sizeBytesMax: number) =>
-          readsOf(exchange).read(
-            "conflicts",
+          readConflicts(
+            exchange,
             { range, after, limit, sizeBytesMax, withMerged: true },
             { deadlineMs, freshness },
           ),
@@ -255,8 +256,8 @@ export const conflictRoutes = tagged("Replication", [
         body: bytes,
       });
       condition ??= await dateCondition(exchange, named.key);
-      if (take === "lost" && mayBelongToJob(named.key)) {
-        condition = await guardJob(exchange, named, condition);
+      if (take === "lost" && (mayBelongToJob(named.key) || unrestrictedFrom(exchange.caller) > 0)) {
+        condition = await guardLostWrite(exchange, named, condition);
       }
       const command = { kind: "resolve", ...named, take, condition } as const;
       const { version, numbers } = await runCommand(exchange, command, { key: named.key, request });
@@ -324,22 +325,28 @@ export const conflictRoutes = tagged("Replication", [
   }),
 ]);
 
-/** Returns the condition under which a lost write of a job's key may be taken. @throws {RequestError} `refused`. */
-async function guardJob(
+/** Returns the condition under which a lost write may be taken. @throws {RequestError} `refused`, `not_found`. */
+async function guardLostWrite(
   exchange: MainExchange,
   { key, name }: ConflictName,
   condition: Condition | undefined,
 ): Promise<Condition | undefined> {
   exchange.caller.rights.checkKey("write", key);
   const range = { start: key, end: `${key}\0` };
+  const sizeBytesMax = exchange.resources.pageSizeBytesMax;
+  const hiddenThrough = (await keyBoundsOf(exchange, key))?.(key) ?? -1;
   let after: ConflictName | undefined;
   for (;;) {
     const { conflicts, hasMore } = await readsOf(exchange).read(
       "conflicts",
-      { range, after, limit: conflictCountMax, sizeBytesMax: exchange.resources.pageSizeBytesMax },
+      { range, after, limit: conflictCountMax, sizeBytesMax, withDetails: true },
       { deadlineMs: exchange.deadlineMs },
     );
-    const { lost, shown } = conflicts.find((one) => one.name === name) ?? {};
+    const { lost, shown, lostAt = 0 } = conflicts.find((one) => one.name === name) ?? {};
+    if (lost !== undefined && lostAt <= hiddenThrough) {
+      throw new RequestError("not_found", "No conflict has this ID");
+    }
+    if (lost !== undefined && !mayBelongToJob(key)) return condition;
     if (lost?.value !== undefined && belongsToJob(key, lost.value.contentType)) {
       return await prepareLostJob(exchange, { key, value: lost.value, condition });
     }

@@ -14,6 +14,7 @@ import {
   type StoredValue,
 } from "../../../node/mod.ts";
 import { mapInSteps, type Steps, sumBy } from "../../../../storage/env/mod.ts";
+import { permittedVersion, visibleHistory } from "../../../requests/access/history_bounds.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
 import {
   answerInSlices,
@@ -150,12 +151,13 @@ export const historyRoutes = tagged("Keys", [
       const freshness = exchange.freshness(query);
       const { resources, deadlineMs, context: { database } } = exchange;
       const options = { deadlineMs, freshness, limit, before, withoutValues: !values };
-      const history = await resources.memory.read({
+      const stored = await resources.memory.read({
         sizeBytesMax: resources.pageSizeBytesMax,
         read: (sizeBytesMax: number) => database.history(key, { ...options, sizeBytesMax }),
         isCut: ({ hasMore, versions }) => hasMore && versions.length < limit,
         sizeOf: ({ versions }) => sumBy(versions, sizeOf),
       });
+      const history = await visibleHistory(exchange, key, stored);
       exchange.sawVersion(history.version, key);
       exchange.usage.scanned(history.versions.length);
       if (history.versions.length === 0 && before === undefined) {
@@ -198,7 +200,8 @@ export const historyRoutes = tagged("Keys", [
       if (choices.keepTtl && choices.ttl !== undefined) {
         throw unreadable({ field: "keepTtl" }, "it cannot be combined with ttl");
       }
-      const version = moment.parse(revertTo.text, exchange.context.node) ?? revertTo.micros;
+      const named = moment.parse(revertTo.text, exchange.context.node) ?? revertTo.micros;
+      const version = await permittedVersion(exchange, key, named);
       // A version ahead of the clock is refused: the newest one would stand in for it.
       await exchange.context.database.reach(version, { deadlineMs: exchange.deadlineMs });
       const attempt = (scope: string): Promise<number> => {

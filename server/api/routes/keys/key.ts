@@ -17,6 +17,7 @@ import {
 } from "../../../node/mod.ts";
 import { submit } from "../../../requests/access/gate.ts";
 import { RequestError } from "../../../formats/errors.ts";
+import { permittedVersion } from "../../../requests/access/history_bounds.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
 import {
   keyWriteProblems,
@@ -189,9 +190,11 @@ export const keyRoutes = tagged("Keys", [
 async function answerPast(
   exchange: Exchange,
   key: string,
-  { at, freshness }: { readonly at: number; readonly freshness: Freshness | undefined },
+  asked: { readonly at: number; readonly freshness: Freshness | undefined },
 ): Promise<Response> {
   const { context: { database }, deadlineMs } = exchange;
+  const { freshness } = asked;
+  const at = await permittedVersion(exchange, key, asked.at);
   const found = await database.get(key, { deadlineMs, at, freshness }).catch(async (error) => {
     if (!isVacuumed(error)) throw error;
     const value = await listedValue(database, { key, version: at, deadlineMs });

@@ -20,6 +20,7 @@ import {
 } from "../../../node/mod.ts";
 import { cancelledError } from "../../../requests/access/activity.ts";
 import { tokenEnded } from "../../../requests/access/caller.ts";
+import { permittedVersion } from "../../../requests/access/history_bounds.ts";
 import { RequestError } from "../../../formats/errors.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
 import { openMemoryShortage } from "../../../requests/exchange/open_memory.ts";
@@ -114,10 +115,11 @@ async function nextChange(watch: Watch, { value }: GetResult): Promise<WatchBatc
 }
 
 /** Tells whether a key without a value had one when the client saw it; true if nobody knows any more. */
-async function hadValue(exchange: Exchange, key: string, at: number): Promise<boolean> {
-  if (at === 0) return false;
+async function hadValue(exchange: Exchange, key: string, seen: number): Promise<boolean> {
+  if (seen === 0) return false;
   const { context: { database }, deadlineMs } = exchange;
   try {
+    const at = await permittedVersion(exchange, key, seen);
     const found = await database.get(key, { deadlineMs, at });
     return found.value !== undefined;
   } catch (error) {

@@ -17,7 +17,12 @@ import {
   type SnapshotHold,
   type StoredEntry,
 } from "../../../node/mod.ts";
-import { cutRange, readsOf } from "../../../requests/access/cut.ts";
+import { cutPast, cutRange, readsOf } from "../../../requests/access/cut.ts";
+import {
+  hiddenAt,
+  hiddenVersionError,
+  unrestrictedFrom,
+} from "../../../requests/access/history_bounds.ts";
 import { forbidden } from "../../../requests/access/rights.ts";
 import type { WorkerContext } from "../../../requests/context/context.ts";
 import { RequestError } from "../../../formats/errors.ts";
@@ -256,9 +261,12 @@ export function rangeRoutes(
         const total = totalsParameterOf(query);
         const asked = readList(exchange, query);
         // The range of a later page is in its cursor.
-        const request = cursor === undefined
+        let request = cursor === undefined
           ? { ...asked, range: cutRange(exchange, asked.range) }
           : asked;
+        if (cursor === undefined && request.at !== undefined) {
+          request = { ...request, at: await cutPast(exchange, request.range, request.at) };
+        }
         if (query.colons && query.delimiter !== "/") {
           throw unreadable({ parameter: "colons" }, "it requires delimiter=/");
         }
@@ -546,6 +554,9 @@ async function answerPage(
   let list: PagedList | undefined;
   if (token !== undefined) {
     checkTimeline(exchange, token);
+    if (token.version < unrestrictedFrom(exchange.caller)) {
+      await cutOldCursor(exchange, token, request);
+    }
     list = await leases.resume(listAt(token.version, token.leaseId), deadlineMs);
   }
   let page = await (list === undefined ? read() : leases.read(list, read, describe));
@@ -622,6 +633,20 @@ function cutCursor(
     : rights.has("read", before.key);
   if (!isOwn) throw forbidden("read", "the remaining keys of the cursor");
   return cutRange(exchange, token.range);
+}
+
+/** Checks a cursor from before the caller's token was issued. */
+async function cutOldCursor(
+  exchange: Exchange,
+  { range, version }: CursorToken,
+  { before }: PageRequest,
+): Promise<void> {
+  // Unlike `at`, the version of a cursor cannot be raised.
+  const hidden = await hiddenAt(exchange, range, version);
+  if (hidden.some(({ prefix }) => (before?.key ?? "").startsWith(prefix))) {
+    throw hiddenVersionError(hidden);
+  }
+  await cutPast(exchange, range, version);
 }
 
 /** Returns the first version of the cluster if it was restored, else 0. */

@@ -6,6 +6,7 @@
 import { type Command, hasNumber, traitsOf } from "../../../node/mod.ts";
 import { mapInSteps, runSteps, type Steps, sumBy } from "../../../../storage/env/mod.ts";
 import { submit } from "../../../requests/access/gate.ts";
+import { raisedVersion } from "../../../requests/access/history_bounds.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
 import {
   answerInSlices,
@@ -300,7 +301,10 @@ function* readTransaction(
   const { valueSizeBytesMax } = exchange.context.config;
   const transaction: Transaction = {
     kind: "transaction",
-    checks: readChecks(checks),
+    // A range check would otherwise tell which keys were written before the caller's history begins.
+    checks: readChecks(checks).map((check) =>
+      "range" in check ? { ...check, since: raisedVersion(exchange.caller, check.since) } : check
+    ),
     mutations: yield* mapInSteps(
       mutations,
       (given, index) =>

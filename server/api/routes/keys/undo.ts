@@ -5,7 +5,8 @@
  * @module
  */
 import { sumBy } from "../../../../storage/env/mod.ts";
-import { cutRange, readsOf } from "../../../requests/access/cut.ts";
+import { cutRange, readConflicts, readsOf } from "../../../requests/access/cut.ts";
+import { permittedVersion } from "../../../requests/access/history_bounds.ts";
 import { answerInSlices, jsonAnswer } from "../../../requests/exchange/large_messages.ts";
 import { readProblems, route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
@@ -153,7 +154,8 @@ export const undoRoutes = tagged("Backup", [
       caller.rights.checkRange("read", range);
       const at = query.cursor?.at ?? await database.fresh({ deadlineMs });
       const now = Math.max(at, database.versionNow);
-      const { after = now, limit = writeCountMax } = query;
+      const { limit = writeCountMax } = query;
+      const after = await permittedVersion(exchange, range, query.after ?? now);
       const request = { range, after, from: query.cursor?.from, limit };
       const { writes, absorbed, drops, next } = await resources.memory.read({
         sizeBytesMax: Math.min(pageSizeBytesMax, resources.pageSizeBytesMax),
@@ -223,7 +225,8 @@ export const undoRoutes = tagged("Backup", [
       const { deadlineMs, context: { database } } = exchange;
       const range = cutRange(exchange, {});
       const at = await database.fresh({ deadlineMs });
-      const request = { range, after: query.after ?? at, limit: examinedChangeCountMax };
+      const after = await permittedVersion(exchange, range, query.after ?? at);
+      const request = { range, after, limit: examinedChangeCountMax };
       const page = await readsOf(exchange).read("commits", request, { deadlineMs, at });
       exchange.usage.scanned(sumBy(page.commits, ([, keyCount]) => keyCount));
       return exchange.answerObject({
@@ -253,7 +256,7 @@ export const undoRoutes = tagged("Backup", [
       const { conflicts, hasMore } = await resources.memory.read({
         sizeBytesMax: Math.min(pageSizeBytesMax, resources.pageSizeBytesMax),
         read: (sizeBytesMax: number) =>
-          readsOf(exchange).read("conflicts", { ...request, sizeBytesMax }, { deadlineMs }),
+          readConflicts(exchange, { ...request, sizeBytesMax }, { deadlineMs }),
         isCut: (page) => page.hasMore && page.conflicts.length < lostCountMax,
         sizeOf: (page) => sumBy(page.conflicts, lostSizeOf),
       });

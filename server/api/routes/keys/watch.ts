@@ -9,7 +9,7 @@
  */
 import { ignore } from "../../../../storage/env/mod.ts";
 import { type KeyRange, ShardError, touchesPrefix } from "../../../node/mod.ts";
-import { cutRange, readsOf } from "../../../requests/access/cut.ts";
+import { cutPast, cutRange, readsOf } from "../../../requests/access/cut.ts";
 import type { WorkerContext } from "../../../requests/context/context.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
 import { openSizes } from "../../../requests/exchange/open_memory.ts";
@@ -84,7 +84,10 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
       if (!initial && query.at !== undefined) {
         throw unreadable({ parameter: "at" }, "it requires initial; to resume a watch, use from=");
       }
-      const from = lastId ?? query.from ?? query.at;
+      const at = query.at !== undefined && lastId === undefined
+        ? await cutPast(exchange, range, query.at)
+        : undefined;
+      const from = lastId ?? query.from ?? at;
       if (exchange.method === "HEAD") return answer(exchange, null);
       // Who comes back with an id has the state already.
       const hasState = initial && lastId === undefined;

@@ -143,7 +143,7 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges, survey:
       async handle(exchange) {
         const { config: { nodeName, etcdDefaultToken }, node, cluster } = exchange.context;
         // An unknown name could be a secret that was given by mistake.
-        const tokenName = server.authenticator.named(etcdDefaultToken) ? etcdDefaultToken : null;
+        const tokenName = server.authenticator.selected(etcdDefaultToken) ? etcdDefaultToken : null;
         const [{ lagMs, encryption }, load] = await Promise.all([
           machineState(exchange.context),
           machineLoad(server),

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, doesNotMatch, equal, match, ok, rejects } from "node:assert/strict";
-import { rootToken, until } from "../../../conformance/caller.ts";
+import { Caller, rootToken, until } from "../../../conformance/caller.ts";
 import { Nodes, type TestNode } from "../../../conformance/nodes.ts";
 import { cli } from "../../cli/harness.ts";
 import { Gateway } from "./gateway_client.ts";
@@ -67,7 +67,7 @@ Deno.test("etcd: clients without credentials act as the default token, on that p
   ok(log.split("\n").find((line) => line.includes("etcdPut"))?.includes(id), log);
 });
 
-Deno.test("etcd: a default token that is unknown or revoked admits nobody", async () => {
+Deno.test("etcd: a default token that is unknown, revoked or a tenant's admits nobody", async () => {
   await using nodes = new Nodes();
   const node = await nodes.start(flags);
   const etcd = new Gateway(node.etcdUrl);
@@ -84,6 +84,18 @@ Deno.test("etcd: a default token that is unknown or revoked admits nobody", asyn
   // Clients resume after this code, which they must after a rotation.
   await rejects(watch.next(), { code: 14 });
   await expectRefusal();
+
+  // Neither a tenant nor a sign-up service captures the clients by taking the name.
+  for (const can of ["admin", "create"]) {
+    const issuer = await node.root.http("POST /v1/admin/tokens", {
+      body: { name: can, rights: [{ prefix: "app/", can }] },
+    });
+    const taken = await new Caller(node.root.url, issuer.token).http("POST /v1/admin/tokens", {
+      body: { name: "app", rights: [{ prefix: "app/x/", can: "write" }] },
+    });
+    await expectRefusal();
+    await node.root.http(`DELETE /v1/admin/tokens/${taken.id}`);
+  }
 });
 
 Deno.test("etcd: the default token is a setting of each node, and gives a standby no writes", async () => {

@@ -21,7 +21,8 @@ function checkAgainstModel(granted: readonly Right[], random: SeededRandom): voi
   const rights = new Rights(granted);
   const may = (level: Right["can"], key: string) =>
     granted.some(({ prefix, can }) =>
-      key.startsWith(prefix) && rightLevels.indexOf(can) >= rightLevels.indexOf(level)
+      key.startsWith(prefix) && can !== "create" &&
+      rightLevels.indexOf(can) >= rightLevels.indexOf(level)
     );
   const told = JSON.stringify(granted);
   for (const level of rightLevels) {

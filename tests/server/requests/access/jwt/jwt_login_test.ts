@@ -86,6 +86,32 @@ Deno.test("a tenant cannot capture a rule by issuing a token with its name", asy
   await rejects(pod.http("GET /v1/kv/tenant/a"), /unauthorized.*a tenant has issued/);
 });
 
+Deno.test("a sign-up service logs in with a JWT, issues lasting tokens, and captures no rule", async () => {
+  await using issuer = new MockIssuer();
+  await using nodes = new Nodes();
+  const rules = [{ subject: "pod:signup", token: "signup" }, { subject: "pod:*", token: "app" }];
+  const { root } = await nodes.start({ jwtIssuersFile: fileOf(nodes, [issuer.entry(rules)]) });
+  const connection = ["--url", root.url, "--token"];
+  const created = await cli([
+    "token",
+    "create",
+    "signup",
+    "--create",
+    "t/",
+    ...connection,
+    rootToken,
+  ]);
+  equal(created.exitCode, 0, created.stderr);
+  const service = new Caller(root.url, issuer.sign({ sub: "pod:signup" }));
+  const { token, expiresAt } = await service.http("POST /v1/admin/tokens", {
+    body: { name: "app", rights: [{ prefix: "t/acme/", can: "write" }] },
+  });
+  equal(expiresAt, null);
+  await new Caller(root.url, token).http("PUT /v1/kv/t/acme/a", { body: 1 });
+  const pod = new Caller(root.url, issuer.sign());
+  await rejects(pod.http("GET /v1/kv/t/acme/a"), /unauthorized.*sign-up service/);
+});
+
 Deno.test("streams end with their JWT, and the client and the CLI follow a token file", async () => {
   await using issuer = new MockIssuer();
   await using nodes = new Nodes();
