@@ -86,6 +86,7 @@ export interface Entry<Stored = unknown> {
 
 /** Identifies an index. */
 export interface IndexName {
+  /** If one segment is `*`, each tenant is indexed separately, and unique values are unique within it. */
   readonly prefix: string;
   readonly fields: readonly string[];
 }

@@ -25,6 +25,7 @@ import { isBearable, type WorkLane } from "../reads/background.ts";
 import { StorageError } from "../model/errors.ts";
 import { expirySpace, type Horizons } from "../model/key_space.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
+import { entriesUnder } from "../model/index_patterns.ts";
 import { indexesOf } from "../mvcc/drops.ts";
 import { endOfPrefix, touchesPrefix, type TreeRange } from "../mvcc/retention.ts";
 import type { Tree } from "../lsm/tree.ts";
@@ -205,9 +206,11 @@ export class Vacuum {
 /** Returns the range of a request, and those of the indexes that may have entries of its keys. */
 function rangesOf({ start = "", end }: VacuumRequest, horizons: Horizons): TreeRange[] {
   const range = { start, end };
-  const indexes = indexesOf(horizons)
-    .filter((index) => touchesPrefix(range, index.prefix) && !touchesPrefix(range, index.start));
-  return [range, ...indexes.map(({ start }) => ({ start, end: endOfPrefix(start) }))];
+  const prefix = start !== "" && end !== undefined && end <= endOfPrefix(start) ? start : "";
+  const entries = indexesOf(horizons)
+    .filter((index) => touchesPrefix(range, index.prefix) && !touchesPrefix(range, index.start))
+    .flatMap(({ start, declared }) => declared ? entriesUnder(declared, prefix) ?? [] : start);
+  return [range, ...entries.map((start) => ({ start, end: endOfPrefix(start) }))];
 }
 
 /** Several callers may meet one failure: each gets an error with a stack of its own. */

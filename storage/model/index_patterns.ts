@@ -9,6 +9,7 @@
 import { createHash } from "node:crypto";
 import type { DeclaredIndex } from "./catalog.ts";
 import { indexPrefix } from "./key_space.ts";
+import { localPartitionOf } from "./partition.ts";
 import { instanceOf, overlapsPattern } from "./prefix_pattern.ts";
 
 /** The prefix or pattern of an index. Keys given with it are tree keys if and only if its prefix is one. */
@@ -43,14 +44,22 @@ export function instanceIndex(index: DeclaredIndex, treeKey: string): DeclaredIn
   return instance && { ...rest, ...instance };
 }
 
-/** Returns the start of the entries of an index, or of one instance of it. On disk: never change. */
-export function entriesPrefix(
-  { version, segment }: Pick<DeclaredIndex, "version" | "segment">,
-): string {
-  return indexPrefix(version) + (segment === undefined ? "" : encodeSegment(segment));
+/** Returns a prefix of the entries that an index has for a prefix of tree keys; undefined if it can have none. */
+export function entriesUnder(
+  index: IndexScope & Pick<DeclaredIndex, "version">,
+  prefix: string,
+): string | undefined {
+  if (!coversAnyOf(index, prefix)) return undefined;
+  const partition = index.tail === undefined
+    ? undefined
+    : localPartitionOf({ prefix: index.prefix, unit: "segment" }, prefix);
+  return indexPrefix(index.version) + (partition ? encodeSegment(partition.name) : "");
 }
 
-/** Returns the bytes by which entries name a segment. They have no zero, and no result is the start of another. */
+/**
+ * Returns the bytes by which entries name a segment. They have no zero, and no result is the start of another.
+ * On disk: never change.
+ */
 export function encodeSegment(segment: string): string {
   return segment.length <= plainSegmentLengthMax && !segment.includes("\0")
     ? `${segment}/`

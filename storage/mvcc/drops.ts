@@ -15,7 +15,8 @@
  *
  * @module
  */
-import type { Catalog, Drop } from "../model/catalog.ts";
+import type { Catalog, DeclaredIndex, Drop } from "../model/catalog.ts";
+import { entriesUnder } from "../model/index_patterns.ts";
 import {
   type Horizons,
   indexPrefix,
@@ -35,6 +36,8 @@ export interface KeySpan {
 interface IndexedPrefix {
   readonly start: string;
   readonly prefix: string;
+  /** Undefined if it was dropped. */
+  readonly declared?: DeclaredIndex;
 }
 
 const noDrops: readonly Drop[] = [];
@@ -66,7 +69,11 @@ export function standingDrops(horizons: Horizons): readonly Drop[] {
 export function indexesOf({ catalog }: Horizons): readonly IndexedPrefix[] {
   if (catalog === undefined) return [];
   return knownIndexes.getOrInsertComputed(catalog, () => [
-    ...catalog.indexes.map(({ version, prefix }) => ({ start: indexPrefix(version), prefix })),
+    ...catalog.indexes.map((declared) => ({
+      start: indexPrefix(declared.version),
+      prefix: declared.prefix,
+      declared,
+    })),
     ...catalog.drops.filter(({ prefix }) => prefix[0] === indexSpace)
       .map(({ prefix }) => ({ start: prefix, prefix: userSpace })),
   ]);
@@ -75,10 +82,11 @@ export function indexesOf({ catalog }: Horizons): readonly IndexedPrefix[] {
 /** Tells whether a drop may lie over keys of a range. */
 export function mayLieOver({ prefix }: Drop, range: TreeRange, horizons: Horizons): boolean {
   return touchesPrefix(range, prefix) ||
-    indexesOf(horizons).some((index) =>
-      touchesPrefix(range, index.start) &&
-      (prefix.startsWith(index.prefix) || index.prefix.startsWith(prefix))
-    );
+    indexesOf(horizons).some(({ start, declared }) => {
+      if (prefix[0] !== userSpace || !touchesPrefix(range, start)) return false;
+      const entries = declared === undefined ? start : entriesUnder(declared, prefix);
+      return entries !== undefined && touchesPrefix(range, entries);
+    });
 }
 
 /** Returns the drops over a tree key, newest first. */

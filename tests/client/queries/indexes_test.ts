@@ -30,3 +30,12 @@ Deno.test("the client names the key whose combinations have failed a build", () 
       message: /the arrays of u\/1 form too many combinations of a,b$/,
     });
   }));
+
+Deno.test("the client creates, lists and drops an index on a pattern", () =>
+  withClient(async (db) => {
+    const index = await db.createIndex({ prefix: "t/*/user/", fields: ["id"], unique: true });
+    deepEqual([index.prefix, index.state], ["t/*/user/", "ready"]);
+    for (const tenant of "ab") await db.set(`t/${tenant}/user/1`, { id: 1 });
+    await rejects(db.set("t/a/user/2", { id: 1 }), { code: "not_unique" });
+    equal(await db.dropIndex((await db.indexes())[0]), true);
+  }));

@@ -15,6 +15,7 @@ _FIELD = re.compile(r'(?:"(?:\\.|[^"\\])*"|[^,"])+')
 
 @dataclass(frozen=True)
 class Index:
+    # If one segment is *, each tenant is indexed separately.
     prefix: str
     fields: list[str]
     unique: bool

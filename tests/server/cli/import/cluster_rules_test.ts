@@ -58,8 +58,11 @@ Deno.test("import stores nothing if an index cannot read a new value", () =>
     for (const key of ["u/old", "whole/old"]) await run(["put", key, value]);
     await run(["index", "create", "u/", "mail"]);
     await run(["index", "create", "whole/", "."]);
-    const exported = (await run(["export"])).stdout + lines({ key: "whole/new", value });
-    equal((await run(["import", "-"], { stdin: exported })).stdout, "imported 3 entries\n");
+    await run(["index", "create", "t/*/user/", "mail"]);
+    const exported = (await run(["export"])).stdout +
+      lines({ key: "whole/new", value }, { key: "t/a/job/1", value });
+    equal((await run(["import", "-"], { stdin: exported })).stdout, "imported 4 entries\n");
+    await expectRefusal(run, { code: "json_as_text", key: "t/a/user/1", value });
     await expectRefusal(run, { code: "json_as_text", key: "u/new", value });
   }));
 
