@@ -19,7 +19,7 @@ const bounds = wordsUpTo(2);
 
 function checkAgainstModel(granted: readonly Right[], random: SeededRandom): void {
   const rights = new Rights(granted);
-  const may = (level: Right["can"], key: string) =>
+  const may = (level: typeof rightLevels[number], key: string) =>
     granted.some(({ prefix, can }) =>
       key.startsWith(prefix) && can !== "create" &&
       rightLevels.indexOf(can) >= rightLevels.indexOf(level)
