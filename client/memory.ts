@@ -212,7 +212,10 @@ class MemoryStore {
     }
     const { prefix = "", start = "", end, reverse = "false", keys_only, where, order } = query;
     const asked = JSON.stringify([prefix, start, end, reverse, keys_only, where, order]);
-    if (rest && rest.asked !== asked) {
+    const previous = rest?.matches?.[rest.span[0] - 1];
+    const isBeforeStart = previous && query.after !== undefined &&
+      matchesOf([previous], query).length === 0;
+    if (rest && (rest.asked !== asked || isBeforeStart)) {
       const detail = "Cannot read cursor: it belongs to a different query";
       throw refusal(400, "invalid_request", detail, { parameter: "cursor" });
     }

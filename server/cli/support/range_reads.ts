@@ -66,16 +66,16 @@ export async function countRange(
   const brief = await countBriefly(client, range);
   if (brief !== undefined) return brief;
   using progress = new Progress(io, { unit: "keys counted", total: undefined });
-  let position: CountedRange | { readonly cursor: string } = range;
+  let cursor: string | undefined;
   let count = 0;
   for (;;) {
     const shape = { keys_only: "true", count_only: "true", paged: "true" };
-    const query: ReturnType<typeof queryOf> = queryOf({ ...position, ...shape });
+    const query: ReturnType<typeof queryOf> = queryOf({ ...range, ...shape, cursor });
     const page = await readRange(io, client, `/v1/kv${query}`);
     count += Number(page.count);
     progress.update(count);
     if (page.cursor === null) return { count, versionstamp: String(page.versionstamp) };
-    position = { cursor: String(page.cursor) };
+    cursor = String(page.cursor);
     client.retryOverload(io);
   }
 }

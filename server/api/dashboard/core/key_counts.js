@@ -26,7 +26,7 @@ export async function countKeys(range) {
     if (!cursor || pageCount === pageCountMax || count >= keyCountEnough) {
       return { count, isLowerBound: Boolean(cursor) };
     }
-    query = queryOf({ cursor });
+    query = `${range}&${queryOf({ cursor })}`;
   }
 }
 

@@ -37,7 +37,7 @@ export function SearchResults({ search, at, isAlone, who }) {
   const [state, setState] = useState({ names: [], scanned: 0, stage: 0, isBusy: true });
   const isOver = useRef(false);
   const scan = async () => {
-    let { names, scanned, stage, start, isCut } = state, readCount = 0, cursor, problem;
+    let { names, scanned, stage, start, isCut } = state, readCount = 0, query, cursor, problem;
     const matches = matcherOf(search), matchEnd = names.length + matchCountMax;
     const consistency = isAlone && !at ? "eventual" : undefined;
     const shape = { keys_only: true, limit: pageSize, at: stampAt(Date.parse(at)), consistency };
@@ -46,7 +46,7 @@ export function SearchResults({ search, at, isAlone, who }) {
       while (stage < prefixes.length && !isPaused()) {
         setState({ names, scanned, stage, start, isCut, isBusy: true });
         // The cursor is not kept over a pause, because it would expire.
-        const query = cursor ? { cursor } : { prefix: prefixes[stage], start, ...shape };
+        query = cursor ? { ...query, cursor } : { prefix: prefixes[stage], start, ...shape };
         const page = await ask(`/v1/kv?${queryOf(query)}`, { timeoutMs: 60_000 });
         const searched = prefixes.slice(0, stage).map(bytesOf);
         isCut ||= page.isCut;

@@ -43,10 +43,11 @@ async function readAll(path, total) {
     } results; add a condition, or use ankylo export`,
   );
   if (total > downloadCountMax) throw tooMany;
-  let page = await ask(`${path}&limit=${downloadPageSize}`, patience), { entries } = page;
+  const firstPage = `${path}&limit=${downloadPageSize}`;
+  let page = await ask(firstPage, patience), { entries } = page;
   while (page.cursor) {
     if (entries.length >= downloadCountMax) throw tooMany;
-    page = await ask(`/v1/kv?${queryOf({ cursor: page.cursor })}`, patience);
+    page = await ask(`${firstPage}&${queryOf({ cursor: page.cursor })}`, patience);
     entries = entries.concat(page.entries);
   }
   return entries;

@@ -135,7 +135,7 @@ function Results({ query: given, run, overview, ...rest }) {
   const load = async () => {
     update({ isBusy: true, problem: undefined });
     try {
-      const page = await ask(cursor ? `/v1/kv?${queryOf({ cursor })}` : firstPage, patience);
+      const page = await ask(cursor ? `${firstPage}&${queryOf({ cursor })}` : firstPage, patience);
       if (isLocal) update({ readAt: Number.parseInt(page.versionstamp.slice(0, 16), 16) / 1_000 });
       const groupsWith = async (where) => {
         const parameters = { group: tightenList(query.group), where, at: page.versionstamp };

@@ -70,6 +70,7 @@ import {
   wordSchema,
   written,
 } from "../../../formats/schemas.ts";
+import { checkCursorKey } from "../../../formats/cursor_checks.ts";
 import { timeText, versionstampText } from "../../../formats/times.ts";
 import { refusalOf, runCommand } from "./commands.ts";
 import {
@@ -191,9 +192,9 @@ export const conflictRoutes = tagged("Replication", [
         throw unreadable({ parameter: "key" }, "it cannot be combined with prefix=");
       }
       if (key !== undefined) exchange.caller.rights.checkKey("read", checkKey(key));
-      const range = key === undefined
-        ? cutRange(exchange, readRange(query))
-        : { start: key, end: `${key}\0` };
+      const asked = key === undefined ? readRange(query) : { start: key, end: `${key}\0` };
+      const range = key === undefined ? cutRange(exchange, asked) : asked;
+      checkCursorKey(asked, after);
       const freshness = exchange.freshness(query);
       const { resources, deadlineMs } = exchange;
       const { conflicts, hasMore, version } = await resources.memory.read({

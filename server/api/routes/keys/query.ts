@@ -29,6 +29,7 @@ import {
   type StoredEntry,
 } from "../../../node/mod.ts";
 import { readsOf } from "../../../requests/access/cut.ts";
+import { foreignCursor } from "../../../formats/cursor_checks.ts";
 import { RequestError } from "../../../formats/errors.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
 import type { QueryText } from "../../../formats/cursor_token.ts";
@@ -169,8 +170,10 @@ export async function queryPage(
   { snapshot, isExplained }: Pick<QueryOptions, "snapshot" | "isExplained">,
 ): Promise<QueryResult> {
   const { limit = pageEntryCountDefault, before } = request;
-  const after = request.after && await rankAt(exchange, request.after, request);
-  const page = { limit, isExplained, after, afterKey: before?.key, snapshot };
+  const after = request.after && await rankAt(exchange, request.after, { ...request, snapshot });
+  if (after && before) await checkIsAfter(exchange, request, { key: before.key, after, snapshot });
+  const start = before ? { afterKey: before.key } : { after };
+  const page = { limit, isExplained, snapshot, ...start };
   const found = await runWhole(exchange, request, page);
   const countMax = Math.max(orderedCountMax, orderedPageCountMin * limit);
   const leftCount = countMax - (before?.count ?? 0);
@@ -178,6 +181,27 @@ export async function queryPage(
   if (leftCount <= 0) throw await tooManyOrdered(exchange, request, countMax);
   // A result tells only the position of its last entry.
   return await runWhole(exchange, request, { ...page, limit: leftCount });
+}
+
+/** Refuses a cursor whose last key does not follow the query's `after`. A cursor does not carry that parameter. */
+async function checkIsAfter(
+  exchange: Exchange,
+  { query: { order } }: QueryRequest,
+  { key, ...options }: Pick<QueryOptions, "after" | "snapshot"> & { readonly key: string },
+): Promise<void> {
+  const { entries } = await run(
+    exchange,
+    { start: key, end: `${key}\0` },
+    {
+      ...options,
+      query: { where: [], order },
+      index: "",
+      limit: 1,
+      keysOnly: true,
+      examinedCountMax: Infinity,
+    },
+  );
+  if (entries.length === 0) throw foreignCursor();
 }
 
 /** Answers with the number of matches, or with their groups or totals. */
@@ -340,8 +364,8 @@ export class QueryPieces implements Pieces {
     // The piece is in memory until the client has read it.
     this.#memory.need(entries.reduce((sum, { key, bytes }) => sum + key.length + bytes.length, 0));
     if (isFirst) {
-      warnOfMistypedOperands(this.#exchange, this.#request, found);
       warnOfUnknownFields(this.#exchange, this.#request, found);
+      warnOfMistypedOperands(this.#exchange, this.#request, found);
     }
     this.#hasBegun = true;
     this.#leftCount -= entries.length;
@@ -398,9 +422,9 @@ async function runWhole(
   });
   if (found.stoppedBy !== undefined) await checkWhole(exchange, request, found);
   if (exchange.cursor !== undefined) return found;
+  warnOfUnknownFields(exchange, request, found);
   // An explanation names the mismatch in its advice.
   if (part.isExplained !== true) warnOfMistypedOperands(exchange, request, found);
-  warnOfUnknownFields(exchange, request, found);
   return found;
 }
 

@@ -50,6 +50,7 @@ import {
   originOf,
   type QueryText,
 } from "../../../formats/cursor_token.ts";
+import { foreignCursor } from "../../../formats/cursor_checks.ts";
 import { entryObject } from "../../../formats/entries.ts";
 import {
   flag,
@@ -311,9 +312,7 @@ export function rangeRoutes(
           decodeCursor(cursor, restoredAt(exchange), takenOverAt(exchange)),
         );
         const next = token === undefined ? request : nextPage(request, token);
-        if (next.isCount && hasQuery(next)) {
-          throw unreadable({ parameter: "cursor" }, "it belongs to a different query");
-        }
+        if (next.isCount && hasQuery(next)) throw foreignCursor();
         // A lease may end while its page waits for memory, so the page then starts over.
         return await exchange.resources.memory.retrying(() =>
           answerPage(exchange, leases, { request: next, token, range: asked.range })
@@ -475,9 +474,8 @@ function readToken(
       reverse === token.isReverse && (isKeysOnly ?? false) === token.isKeysOnly &&
       order === token.query?.order && select === token.query?.select &&
       JSON.stringify(where) === JSON.stringify(token.query?.where ?? []);
-  if (isSame) return token;
-  const advice = "send it alone or with its whole query, or omit it to start a new list";
-  throw unreadable({ parameter: "cursor" }, `it belongs to a different query; ${advice}`);
+  if (!isSame) throw foreignCursor();
+  return token;
 }
 
 async function answerFolders(
@@ -660,7 +658,7 @@ function takenOverAt({ context: { database: { abandoned } } }: Exchange): number
 }
 
 function nextPage(
-  { isExact, isCount, limit, index }: PageRequest,
+  { isExact, isCount, limit, index, after }: PageRequest,
   token: CursorToken,
 ): PageRequest {
   const { range, isReverse, isKeysOnly, lastKey, query: text } = token;
@@ -670,6 +668,7 @@ function nextPage(
     text,
     query: text && parseQuery(text),
     index: index ?? parseIndex(text?.index),
+    after,
     before: isOrdered ? { key: lastKey, count: text.resultCount } : undefined,
     isReverse,
     isKeysOnly,

@@ -82,7 +82,7 @@ export function parsePosition(bytes: string, order: Query["order"]): SortPositio
 export async function rankAt(
   exchange: Exchange,
   { key, values }: SortPosition,
-  { query: { order }, ...options }: Pick<QueryOptions, "query" | "at" | "freshness">,
+  { query: { order }, ...options }: Pick<QueryOptions, "query" | "at" | "freshness" | "snapshot">,
 ): Promise<Rank> {
   const stored = values.some(isCut)
     ? await readsOf(exchange).query(
@@ -90,6 +90,7 @@ export async function rankAt(
       {
         query: { where: [], order },
         at: options.at,
+        snapshot: options.snapshot,
         freshness: options.freshness,
         deadlineMs: exchange.deadlineMs,
         index: "",

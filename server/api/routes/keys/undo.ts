@@ -7,6 +7,7 @@
 import { sumBy } from "../../../../storage/env/mod.ts";
 import { cutRange, readConflicts, readsOf } from "../../../requests/access/cut.ts";
 import { permittedVersion } from "../../../requests/access/history_bounds.ts";
+import { checkCursorKey } from "../../../formats/cursor_checks.ts";
 import { answerInSlices, jsonAnswer } from "../../../requests/exchange/large_messages.ts";
 import { readProblems, route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
@@ -152,6 +153,7 @@ export const undoRoutes = tagged("Backup", [
       const range = readRange(query);
       // A filtered list would make an undo incomplete.
       caller.rights.checkRange("read", range);
+      checkCursorKey(range, query.cursor?.from);
       const at = query.cursor?.at ?? await database.fresh({ deadlineMs });
       const now = Math.max(at, database.versionNow);
       const { limit = writeCountMax } = query;
@@ -252,6 +254,7 @@ export const undoRoutes = tagged("Backup", [
       const { resources, deadlineMs, caller } = exchange;
       const range = readRange(query);
       caller.rights.checkRange("read", range);
+      checkCursorKey(range, query.cursor);
       const request = { range, after: query.cursor, limit: lostCountMax, withDetails: true };
       const { conflicts, hasMore } = await resources.memory.read({
         sizeBytesMax: Math.min(pageSizeBytesMax, resources.pageSizeBytesMax),

@@ -3,6 +3,8 @@
  *
  * @module
  */
+import { crc32 } from "node:zlib";
+import { foreignCursor } from "../../../formats/cursor_checks.ts";
 import { sumBy, withTimeLimit } from "../../../../storage/env/mod.ts";
 import { prefixRange, ShardError } from "../../../node/mod.ts";
 import { cutRange } from "../../../requests/access/cut.ts";
@@ -48,10 +50,11 @@ import { type InspectionStore, inspectionStoreOf } from "./queue_store.ts";
 const queueCountDefault = 100;
 const queueCountMax = 1_000;
 
-const cursor = textField(
-  "the cursor of the previous page",
-  (given) => given.startsWith("0") && isItemName(given) ? given : undefined,
-);
+/** The checksum of a queue, and the name of the last job of a page. */
+const cursor = textField("the cursor of the previous page", (given) => {
+  const [, checksum, name = ""] = /^(\d+)\.(0.*)$/s.exec(given) ?? [];
+  return isItemName(name) ? { checksum: Number(checksum), name } : undefined;
+});
 
 const statsProperties = {
   ready: described("integer", "Jobs that a worker can take now"),
@@ -132,11 +135,16 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
         const store = inspectionStoreOf(exchange, consistency);
         const prefix = prefixInPath(exchange, { level: "read" });
         checkQueuePath(exchange);
+        if (after !== undefined && after.checksum !== crc32(prefix)) throw foreignCursor();
         const head = await statsOf(store, prefix, isFresh).catch(
           explainOutage(exchange, prefix),
         );
         if (limit === undefined) return exchange.answerObject(head);
-        const { items, cursor } = await shownItems(exchange, store, { prefix, limit, after });
+        const { items, cursor } = await shownItems(exchange, store, {
+          prefix,
+          limit,
+          after: after?.name,
+        });
         return answerItems(exchange, items, {
           head: { ...head, ...cursor !== undefined && { cursor } },
           isExact,
@@ -211,7 +219,7 @@ async function shownItems(
     readonly after?: string;
   },
 ) {
-  const { jobs, after: cursor } = await exchange.resources.memory.read({
+  const { jobs, after: last } = await exchange.resources.memory.read({
     sizeBytesMax: store.pageSizeBytesMax,
     read: (pageSizeBytesMax: number) => peek({ ...store, pageSizeBytesMax }, prefix, wanted),
     isCut: (page) => page.isCut,
@@ -235,5 +243,5 @@ async function shownItems(
       },
     };
   });
-  return { items, cursor };
+  return { items, cursor: last && `${crc32(prefix)}.${last}` };
 }
