@@ -71,14 +71,21 @@ Deno.test("an operand gets a warning if its field has such values only in anothe
   await h.post("/v1/txn", {
     mutations: values.map((value, at) => ({ op: "set", key: `song/${at}`, value })),
   });
-  for (const condition of ["year>=2000", "year!=1982", 'zip="1010"', "paid=true", 'open="true"']) {
+  for (const condition of [
+    "year>=2000",
+    "year!=1982",
+    "result>5",
+    'zip="1010"',
+    "paid=true",
+    'open="true"',
+  ]) {
     for (const shape of ["count_only", "limit=1", "group=zip"]) {
       const response = await h.send("GET", `/v1/kv?${shape}&${whereOf(condition)}`);
       equal(response.status, 200);
       match(`${response.headers.get("ankylo-warning")}`, /^mistyped_operand: .*quotes/, condition);
     }
   }
-  const counts = { 'year<"2000"': 1, "result>5": 0, "mixed>9": 0, 'year:1,"1"': 0, "zip!=1": 2 };
+  const counts = { 'year<"2000"': 1, "mixed>9": 0, 'year:1,"1"': 0, "zip!=1": 2 };
   for (const [condition, expected] of Object.entries(counts)) {
     const response = await h.send("GET", `/v1/kv?count_only&${whereOf(condition)}`);
     const warning = response.headers.get("ankylo-warning");
