@@ -103,8 +103,9 @@ export interface AdviceBudget {
 }
 
 const requestIdPattern = /^[\x21-\x7e]{1,128}$/;
-/** W3C Trace Context. Later versions may append fields. */
-const traceparentPattern = /^[\da-f]{2}-[\da-f]{32}-[\da-f]{16}-[\da-f]{2}(?=-|$)/;
+/** W3C Trace Context. Version ff and IDs of only zeros are invalid, and only versions after 00 may append fields. */
+const traceparentPattern =
+  /^(?!ff|00.{54})[\da-f]{2}-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}(?=-|$)/;
 const weakTagAdvice =
   "a weak ETag never satisfies If-Match, so remove the W/ that a compressing proxy may have added";
 

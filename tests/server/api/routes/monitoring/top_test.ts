@@ -132,6 +132,24 @@ Deno.test("a slow request is logged and listed with its shape and a well-formed 
   equal(JSON.stringify(logged).includes("secret"), false);
 });
 
+Deno.test("a traceparent that W3C declares invalid is not logged", async () => {
+  const h = harness({ slowRequestMs: 0 });
+  const [trace, span] = ["a1".repeat(16), "b2".repeat(8)];
+  const cases = {
+    [`ff-${trace}-${span}-01`]: undefined,
+    [`00-${"0".repeat(32)}-${span}-01`]: undefined,
+    [`00-${trace}-${"0".repeat(16)}-01`]: undefined,
+    [`00-${trace}-${span}-01-more`]: undefined,
+    [`01-${trace}-${span}-01-more`]: `01-${trace}-${span}-01`,
+  };
+  for (const traceparent of Object.keys(cases)) {
+    await h.send("GET", "/v1/kv", { headers: { traceparent } });
+    h.clock.advance(1_000);
+  }
+  const logged = h.lines.filter(({ event }) => event === "slow_request");
+  deepEqual(logged.map(({ fields }) => fields.traceparent), Object.values(cases));
+});
+
 Deno.test("GET /v1/top groups by the client's address, within a bound, and only a limited token's own", async () => {
   const h = harness({ tokens: [{ name: "root", token: "root" }] });
   const root = { authorization: "Bearer root" };
