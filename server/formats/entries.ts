@@ -263,7 +263,7 @@ function decodedValue(
   { value, valueBase64, contentType }: ValuesOf<typeof valueFields>,
   field: string,
 ): NewValue {
-  if (value !== undefined && valueBase64 !== undefined) {
+  if (value !== undefined && value !== null && valueBase64 !== undefined) {
     throw unreadable({ field }, "it cannot be combined with valueBase64");
   }
   const bytes = valueBase64 ?? (value instanceof Uint8Array ? value : undefined);

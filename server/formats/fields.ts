@@ -43,6 +43,8 @@ export interface Field<Value = unknown> {
   /** Returns the end of the error message for ambiguous text, or "". */
   hintOf?(given: string): string;
   readonly isRequired?: true;
+  /** Set if null stands for an omitted field. */
+  readonly isNullOmitted?: true;
   /** Set for a parameter that may come several times. `parse` gets the list of all. */
   readonly isRepeated?: true;
   /** Returns the value; `undefined` if it breaks the rule. @param times Translates wall times. */
@@ -87,7 +89,8 @@ export function unreadable(place: Place, reason: string): RequestError {
 export function ruleBroken(place: Place, field: Field, given?: unknown): RequestError {
   const isScalar = typeof given === "string" || typeof given === "number";
   const hasHint = isScalar && String(given).length <= quotedLengthMax;
-  const rule = field.rule + (hasHint ? field.hintOf?.(String(given)) ?? "" : "");
+  const nullHint = given === null && !field.isRequired ? ", or be omitted instead of null" : "";
+  const rule = field.rule + (hasHint ? field.hintOf?.(String(given)) ?? "" : nullHint);
   const limit = field.otherLimitOf?.(given) ?? field.limit;
   const [name] = Object.values(place);
   const details = limit === undefined ? place : { ...place, limit };
@@ -117,8 +120,10 @@ export function readFields<Shape extends Fields>(
     }
     const given = (object as Record<string, unknown>)[name];
     const value = shape[name].parse(given);
-    if (value === undefined) throw ruleBroken(placeOf(name), shape[name], given);
-    values[name] = value;
+    if (value !== undefined) values[name] = value;
+    else if (given !== null || !shape[name].isNullOmitted) {
+      throw ruleBroken(placeOf(name), shape[name], given);
+    }
   }
   for (const name in shape) {
     if (shape[name].isRequired && !(name in values)) {
@@ -186,7 +191,7 @@ export function refuseFields(
   names: readonly string[],
 ): void {
   for (const name of names) {
-    if (values[name] === undefined) continue;
+    if (values[name] === undefined || values[name] === null) continue;
     throw unreadable({ field: `${where}.${name}` }, `${values.op} has no such field`);
   }
 }
@@ -211,6 +216,18 @@ export function describedSchema({ rule, schema }: Field): JsonSchema {
 /** Returns the field as one that must be given. */
 export function required<Value>(field: Field<Value>): Field<Value> & { readonly isRequired: true } {
   return { ...field, isRequired: true };
+}
+
+/**
+ * Returns fields that count as omitted if they are null, which is how Go and Java encode unset ones. A field that has
+ * a meaning for null keeps it.
+ *
+ * Conditions and administrative options must not be among them: an unset variable would remove a safeguard.
+ */
+export function omittedIfNull<Shape extends Fields>(shape: Shape): Shape {
+  return Object.fromEntries(
+    Object.entries(shape).map(([name, field]) => [name, { ...field, isNullOmitted: true }]),
+  ) as unknown as Shape;
 }
 
 /** Returns a field whose value is text that `parse` reads. */

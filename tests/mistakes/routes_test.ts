@@ -19,6 +19,8 @@ const exceptions: Readonly<Record<string, RegExp>> = {
     /^(findUniqueConflicts (\w+ \?|writes: \[\]|writes.valueBase64: "")|recordUndo \w+ \?(prefix|start|end))/,
   "Each list of a transaction or a batch may be empty, and then asks for nothing":
     /^run(Transaction|Batch) \w+: \[\]$/,
+  "In a data request, null stands for an omitted field, unless that is a condition":
+    /^(runTransaction (checks\.|mutations\.(?!state))?|runBatch operations\.(?!if)|releaseItem |revertKey )\w+: null$/,
   "A check with no conditions requires that the key exists": /^runTransaction checks.where: \[\]$/,
   "An empty start does not narrow a checked range": /^runTransaction checks.start(Base64)?: ""$/,
   "A job needs no ID, and a release no reason":

@@ -69,7 +69,9 @@ function scopeOf(firstKey: string): string[] {
 /** @throws {RequestError} */
 function keyOf({ op, queue, key, keyBase64 }: Readonly<Record<string, unknown>>): string {
   if (op === "enqueue") return checkKey(readName("key", queue).replace(/\/?$/, "/"));
-  return key === undefined ? readName("keyBase64", keyBase64) : readName("key", key);
+  return key === undefined || key === null
+    ? readName("keyBase64", keyBase64)
+    : readName("key", key);
 }
 
 function readName(field: keyof typeof keyFields, given: unknown): string {

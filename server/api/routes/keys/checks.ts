@@ -9,6 +9,7 @@ import {
   boolean,
   type Field,
   list,
+  omittedIfNull,
   readFields,
   textField,
   unreadable,
@@ -65,7 +66,11 @@ const keyCheckNames = Object.keys(keyCheckFields);
 const rangeCheckNames = Object.keys(rangeCheckFields);
 
 /** Fields of a check. */
-export const checkFields = { ...keyCheckFields, ...rangeCheckFields, ...holderCheckFields };
+export const checkFields = omittedIfNull({
+  ...keyCheckFields,
+  ...rangeCheckFields,
+  ...holderCheckFields,
+});
 
 /** Reads the checks of a transaction. @throws {RequestError} */
 export function readChecks(given: readonly unknown[]): Check[] {

@@ -22,7 +22,7 @@ import { isEnqueue } from "../queues/queue_enqueue.ts";
 interface GivenValue {
   readonly value?: unknown;
   readonly valueBase64?: unknown;
-  readonly contentType?: string;
+  readonly contentType?: string | null;
 }
 
 /**
@@ -64,8 +64,8 @@ export function* findInvalidJson(
     const operation = parsed[at];
     if (operation instanceof Error) continue;
     const { value, valueBase64, contentType } = given[at] as GivenValue;
-    const isBytes = valueBase64 !== undefined || value instanceof Uint8Array;
-    if (!isBytes || contentType === undefined || !isJsonType(contentType)) continue;
+    const isBytes = typeof valueBase64 === "string" || value instanceof Uint8Array;
+    if (!isBytes || !contentType || !isJsonType(contentType)) continue;
     if (!isEnqueue(operation) && traitsOf(operation)?.writes !== "value") continue;
     const bytes = newValueOf(operation)?.bytes;
     if (bytes === undefined) continue;

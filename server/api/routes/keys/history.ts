@@ -41,6 +41,7 @@ import {
   givenMoment,
   integerText,
   moment,
+  omittedIfNull,
   readFields,
   required,
   schemaOf,
@@ -81,7 +82,12 @@ import { warnOfUnportableJson } from "./portability_warnings.ts";
 import type { TypeOf } from "../../../formats/schema_types.ts";
 
 const pathPrefix = "/v1/history/";
-const revertFields = { revertTo: required(givenMoment), ttl, keepTtl: boolean, keepLease: boolean };
+const revertFields = omittedIfNull({
+  revertTo: required(givenMoment),
+  ttl,
+  keepTtl: boolean,
+  keepLease: boolean,
+});
 
 type RevertChoices = Omit<ValuesOf<typeof revertFields>, "revertTo">;
 

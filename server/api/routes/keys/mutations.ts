@@ -28,6 +28,7 @@ import { readValue, valueFields } from "../../../formats/entries.ts";
 import {
   boolean,
   type Field,
+  omittedIfNull,
   readFields,
   refuseFields,
   required,
@@ -63,7 +64,7 @@ const field: Field<readonly string[]> = textField(
   },
 );
 
-const sharedFields = {
+const sharedFields = omittedIfNull({
   ...keyFields,
   ...valueFields,
   field,
@@ -72,7 +73,7 @@ const sharedFields = {
   ttl,
   window: ttl,
   lease,
-};
+});
 
 /** The fields of a mutation in a transaction. */
 export const mutationFields = {

@@ -21,6 +21,7 @@ import {
   type Field,
   flag,
   list,
+  omittedIfNull,
   readFields,
   ruleBroken,
   schemaOf,
@@ -76,13 +77,14 @@ import {
 type Transaction = EnqueuingTransaction;
 
 const readSchema = { anyOf: [plainBytes.schema, schemaOf(keyFields)] };
+const readKeyFields = omittedIfNull(keyFields);
 const labelPattern = /^[\x20-\x7e]{1,100}$/;
 const labelField: Field<string> = {
   rule: "1 to 100 printable ASCII characters",
   schema: { type: "string", pattern: labelPattern.source },
   parse: (given) => typeof given === "string" && labelPattern.test(given) ? given : undefined,
 };
-const transactionFields = {
+const transactionFields = omittedIfNull({
   checks: list(schemaOf(checkFields), transactionCheckCountMax),
   mutations: list(
     { anyOf: [schemaOf(mutationFields), enqueueSchema, ackSchema, cancelSchema] },
@@ -90,7 +92,7 @@ const transactionFields = {
   ),
   reads: list(readSchema, transactionReadCountMax),
   label: labelField,
-};
+});
 const transactionShape = { fields: transactionFields };
 
 const committed = objectSchema("Committed", {
@@ -328,7 +330,7 @@ function firstKey({ mutations, checks, reads }: Transaction): string {
 
 function readRead(given: unknown, where: string): string {
   if (typeof given === "object" && !(given instanceof Uint8Array)) {
-    return readKey(readFields(keyFields, given, where), where);
+    return readKey(readFields(readKeyFields, given, where), where);
   }
   const key = plainBytes.parse(given);
   if (key === undefined) throw ruleBroken({ field: where }, plainBytes);

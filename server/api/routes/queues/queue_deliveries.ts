@@ -20,6 +20,7 @@ import type { QueueCounts } from "../../../telemetry/queue_counts.ts";
 import {
   boolean,
   duration,
+  omittedIfNull,
   readFields,
   required,
   schemaOf,
@@ -42,14 +43,14 @@ import { storeOf } from "./queue_store.ts";
 import type { QueueReclaimer } from "./queue_reclaimer.ts";
 import { reserveValues } from "../../../requests/exchange/measured_reads.ts";
 
-const releaseFields = {
+const releaseFields = omittedIfNull({
   id: required(text),
   reason: text,
   delay: duration(0, queueDelayMsMax),
   dead: boolean,
   interrupted: boolean,
   refused: boolean,
-};
+});
 const releaseSizeBytesMax = 1_048_576;
 const deliveryAlias = {
   path: "/v1/queue/{queue}/{id}",

@@ -38,6 +38,7 @@ import {
   integer,
   integerText,
   type JsonSchema,
+  omittedIfNull,
   readFields,
   required,
   schemaOf,
@@ -142,7 +143,7 @@ export const itemFields = {
   replace: flag,
 };
 
-const enqueueFields = {
+const enqueueFields = omittedIfNull({
   op: required(word("enqueue")),
   queue: required(plainBytes),
   ...valueFields,
@@ -150,7 +151,7 @@ const enqueueFields = {
   attempts: integer(1, queueAttemptCountMax),
   jobId,
   replace: boolean,
-};
+});
 
 const ackFields = { op: required(word("ack")), queue: required(plainBytes), id: required(text) };
 
