@@ -35,11 +35,11 @@ public class Example {
     // Paging.
     call("PUT", keys + "b", "two");
     call("PUT", keys + "c", "three");
-    for (var query = "limit=2&prefix=" + prefix; query != null; ) {
-      var page = call("GET", "/v1/kv?" + query, "").body();
+    for (var next = ""; next != null; ) {
+      var page = call("GET", "/v1/kv?limit=2&prefix=" + prefix + next, "").body();
       System.out.println("page: " + String.join(" ", fields(page, "value")));
       var cursor = fields(page, "cursor");
-      query = cursor.isEmpty() ? null : "cursor=" + encode(cursor.get(0));
+      next = cursor.isEmpty() ? null : "&cursor=" + encode(cursor.get(0));
     }
 
     // Watch, starting after the first write.

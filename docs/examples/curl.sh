@@ -2,6 +2,7 @@
 # Usage: bash curl.sh [URL]. Needs curl 7.84 and jq.
 set -euo pipefail
 URL=${1:-http://127.0.0.1:4512}
+[ -z "${ANKYLO_TLS_CA-}" ] || export CURL_CA_BUNDLE=$ANKYLO_TLS_CA
 api() { curl -sS ${ANKYLO_TOKEN:+--oauth2-bearer "$ANKYLO_TOKEN"} "$@"; }
 status() { api -o /dev/null -w '%{http_code}' "$@"; }
 KEYS=$URL/v1/kv/curl%20demo
@@ -19,11 +20,12 @@ done
 # Paging.
 api -f -o /dev/null -X PUT "$KEYS/b" -d two
 api -f -o /dev/null -X PUT "$KEYS/c" -d three
-query='prefix=curl%20demo/&limit=2'
-while [ -n "$query" ]; do
-  page=$(api -f "$URL/v1/kv?$query")
+cursor=
+while true; do
+  page=$(api -f "$URL/v1/kv?prefix=curl%20demo/&limit=2${cursor:+&cursor=$cursor}")
   jq -r '"page: " + ([.entries[].value] | join(" "))' <<<"$page"
-  query=$(jq -r '.cursor // empty | @uri "cursor=\(.)"' <<<"$page")
+  cursor=$(jq -r '.cursor // empty' <<<"$page")
+  [ -n "$cursor" ] || break
 done
 
 # Watch. Disconnect after each commit, and resume from its ID.

@@ -63,7 +63,7 @@ export async function run({ url, token, name, print }) {
   for (let query = { prefix, limit: 2 }; query;) {
     const page = await (await call("GET", `/v1/kv?${new URLSearchParams(query)}`)).json();
     print(`page: ${page.entries.map((entry) => entry.value).join(" ")}`);
-    query = page.cursor && { cursor: page.cursor };
+    query = page.cursor && { ...query, cursor: page.cursor };
   }
 
   // Watch, starting after the first write.

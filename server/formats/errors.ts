@@ -18,7 +18,10 @@ export interface ProblemKind {
   readonly title: string;
   /** Cause and remedy, in Markdown, for the error reference. */
   readonly description: string;
-  /** True if the same request may succeed later. */
+  /**
+   * True if nothing was applied, and the same request may succeed later or on another node. Clients of every release
+   * conclude from it that a write is not in doubt, so an idempotency key must not change it.
+   */
   readonly isRetryable?: boolean;
 }
 
@@ -292,7 +295,8 @@ export const problemKinds = {
   removed: {
     status: 503,
     title: "Node removed from the cluster",
-    description: "Send the request to another node.",
+    description: "Nothing was applied. Send the request to another node.",
+    isRetryable: true,
   },
   stopping: {
     status: 503,

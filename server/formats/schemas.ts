@@ -149,7 +149,10 @@ export const problem: Schema<ProblemBody> = {
     status: "integer",
     detail: "string",
     code: { type: "string", enum: Object.keys(problemKinds) },
-    retryable: described("boolean", "True if the same request may succeed later"),
+    retryable: described(
+      "boolean",
+      "True if nothing was applied, and the same request may succeed later",
+    ),
   }) as JsonSchema,
   additionalProperties: true,
 };

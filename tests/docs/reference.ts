@@ -221,7 +221,8 @@ function errors(): string[] {
     "The HTTP API returns errors as `application/problem+json` (RFC 9457), with the fields `type`, " +
     "`title`, `status`, `detail`, `code` and `retryable`. Some add context such as `key`, " +
     "`limit`, `parameter`, `header` or `field`. Match on `code`, which is stable; the wording " +
-    "of `title` and `detail` may change. A retryable request may succeed later unchanged.",
+    "of `title` and `detail` may change. If `retryable` is true, nothing was applied, and the request may succeed later unchanged. " +
+    "With an idempotency key, [retry further failures](http-clients.md#which-failures-to-retry).",
     table(
       ["Code", "Status", "Retryable", "Meaning"],
       Object.entries<ProblemKind>(problemKinds).map((

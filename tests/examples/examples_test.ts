@@ -10,18 +10,19 @@ import { areProgramsRequired, canUse, startListening } from "../support/installe
 import { sh } from "../support/programs.ts";
 import { withNode } from "../server/cli/harness.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
+import { goEnvironment } from "./counting_clients.ts";
 import { examplesFolder, startInterruptingProxy, startNginx } from "./proxies.ts";
 
 const read = (name: string): string => Deno.readTextFileSync(new URL(name, examplesFolder));
 const manual = read("README.md");
 const [expected] = [...manual.matchAll(/```text\n(.*?)```/gs)].map(([, text]) => text);
 const token = "example-token-0123456789abcdefghijkl";
-const env = { ANKYLO_TOKEN: token, LC_ALL: "C.UTF-8", no_proxy: "127.0.0.1" };
+const env = { ...goEnvironment, ANKYLO_TOKEN: token, LC_ALL: "C.UTF-8", no_proxy: "127.0.0.1" };
 const shell = { cwd: examplesFolder, env };
 
 function needs(...programs: string[]): { ignore: boolean } {
-  // Compiling Java is too slow for the gate.
-  const isDue = programs.includes("javac") ? isSweep : isLongRun;
+  // Compiling Java or Go is too slow for the gate.
+  const isDue = programs.includes("javac") || programs.includes("go") ? isSweep : isLongRun;
   return { ignore: !isDue || !canUse(...programs) };
 }
 
@@ -59,7 +60,7 @@ async function checkFreshness(
 
 Deno.test("the manual's excerpts come from the tested examples", () => {
   const squeeze = (text: string) => text.replaceAll(/\s+/g, " ");
-  const files = ["curl.sh", "Example.java", "fetch.mjs", "nginx.conf"];
+  const files = ["curl.sh", "go/main.go", "Example.java", "fetch.mjs", "nginx.conf"];
   const sources = squeeze(files.map(read).join("\n"));
   const excerpts = [...manual.matchAll(/^```(?!text)\w[^\n]*\n(.*?)^```/gms)];
   ok(excerpts.length >= files.length);
@@ -69,6 +70,7 @@ Deno.test("the manual's excerpts come from the tested examples", () => {
 for (
   const [command, ...programs] of [
     ["bash curl.sh", "curl", "jq"],
+    ["go run -C go .", "go"],
     ["java -Dfile.encoding=UTF-8 Example.java", "javac"],
     ["node node.mjs", "node"],
   ]

@@ -15,6 +15,7 @@ import { canUse } from "../support/installed_programs.ts";
 import { codeOf } from "../support/manual_code.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
+import { recipeDefinitions } from "./counting_clients.ts";
 import { type LossyProxy, startLossyProxy } from "./lossy_proxy.ts";
 
 type Environment = Record<string, string>;
@@ -29,7 +30,6 @@ interface Setup {
 }
 
 const page = Deno.readTextFileSync(`${root}docs/http-recipes.md`);
-const definitions = page.match(/^set -.*|^\w+\(\) \{\n[\s\S]*?^\}/gm)?.join("\n");
 const needsPrograms = { ignore: !isLongRun || !canUse("bash", "curl", "jq", "openssl") };
 const hasPython = isLongRun && await canUsePython();
 const defaultUrl = "http://127.0.0.1:4512";
@@ -116,11 +116,16 @@ async function followPages(
   t: Deno.TestContext,
   { url, env, clear }: { url: string; env: Environment; clear: () => Promise<unknown> },
 ): Promise<void> {
-  await t.step("curl", () =>
-    runExamples(shellExamples(page.replaceAll(defaultUrl, url)), {
-      clearEnv: true,
-      env: { ...baseEnvironment, ...env },
-    }));
+  await t.step(
+    "curl",
+    () =>
+      runExamples([...shellExamples(page.replaceAll(defaultUrl, url)), {
+        commands: 'rm "$api_state"',
+      }], {
+        clearEnv: true,
+        env: { ...baseEnvironment, ...env },
+      }),
+  );
   await t.step({
     name: "Python",
     ignore: !hasPython,
@@ -150,7 +155,7 @@ assert [entry.key for entry in db.list("app/item/")] == ["app/item/a"]
 /** Runs without `set -e`, as a terminal does. */
 async function runShell(commands: string, env: Environment): Promise<string[]> {
   const { stdout, stderr, code } = await new Deno.Command("timeout", {
-    args: ["120", "bash", "-uc", `${definitions}\n${commands}`],
+    args: ["120", "bash", "-uc", `${recipeDefinitions}\ntrap 'rm "$api_state"' EXIT\n${commands}`],
     clearEnv: true,
     env: { ...baseEnvironment, ...env },
     stdin: "null",

@@ -16,7 +16,14 @@ export interface LossyProxy extends AsyncDisposable {
   onRequest?: (path: string) => Promise<void>;
 }
 
-const forwardedHeaders = ["accept", "authorization", "content-type", "idempotency-key", "prefer"];
+const forwardedHeaders = [
+  "accept",
+  "ankylo-retry-scope",
+  "authorization",
+  "content-type",
+  "idempotency-key",
+  "prefer",
+];
 
 /** Loses the first response for each `Idempotency-Key`: in turn by a 504, a cut body and a closed connection. */
 export async function startLossyProxy(
@@ -34,7 +41,10 @@ export async function startLossyProxy(
     const upstream = await send(path, { method, headers, body: sent });
     const body = await upstream.text();
     const key = headers.get("idempotency-key");
-    if (seen.has(key)) return void response.writeHead(upstream.status).end(body);
+    const scope = upstream.headers.get("ankylo-retry-scope");
+    if (scope !== null) response.setHeader("ankylo-retry-scope", scope);
+    // A response that states the scope has applied nothing.
+    if (seen.has(key) || scope !== null) return void response.writeHead(upstream.status).end(body);
     seen.add(key);
     const fault = proxy.lostCount++ % 3;
     if (fault === 0) response.writeHead(504).end('{"code":"outcome_unknown"}');

@@ -22,7 +22,7 @@ const skipped: ReadonlySet<string> = new Set([
 ]);
 
 const textEndings =
-  /\.(ts|tsx|md|json|txt|yaml|yml|html|css|js|py|java|conf|mjs|sh|cfg|service)$|^\.ci\/run$|^LICENSE$/;
+  /\.(ts|tsx|md|json|txt|yaml|yml|html|css|js|py|java|go|conf|mjs|sh|cfg|service)$|^\.ci\/run$|^LICENSE$/;
 
 /** Reads every text file of the repository. */
 export function readTree(root: URL): Tree {

@@ -298,7 +298,7 @@ function isPassing(error: unknown): boolean {
   if (error instanceof AnkyloError) return error.problem?.code === "too_slow";
   if (!(error instanceof CliError)) return error instanceof TypeError;
   const problem = error.cause as { retryable?: unknown } | undefined;
-  return error.code === "unreachable" || problem?.retryable === true;
+  return error.code === "unreachable" || (problem?.retryable === true && error.code !== "removed");
 }
 
 function resetError({ message, problem }: AnkyloError): CliError {

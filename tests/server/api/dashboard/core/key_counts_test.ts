@@ -1,15 +1,17 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, match } from "node:assert/strict";
 import { countKeys, recountPauseMs } from "../../../../../server/api/dashboard/core/key_counts.js";
 
 /** Counts a folder whose pages have these sizes. Returns the result and the number of requests. */
 async function countPages(sizes: readonly number[]): Promise<[unknown, number]> {
   using stack = new DisposableStack();
   let requestCount = 0;
-  const fetch = () =>
-    Promise.resolve(Response.json({
+  const fetch = (url: string | URL) => {
+    match(String(url), requestCount === 0 ? /&prefix=a\/$/ : /&prefix=a\/&cursor=next$/);
+    return Promise.resolve(Response.json({
       count: sizes[requestCount++],
       cursor: requestCount < sizes.length ? "next" : null,
     }));
+  };
   const globals = { fetch, location: { hash: "" }, sessionStorage: { getItem: () => null } };
   for (const [name, value] of Object.entries(globals)) {
     const before = Object.getOwnPropertyDescriptor(globalThis, name) ?? { value: undefined };
