@@ -11,8 +11,10 @@ import {
   type AccessState,
   type AdminCommand,
   type ClusterAdmin,
+  type MadeToken,
   type Standings,
   type TimeScale,
+  TokenTable,
 } from "../node/mod.ts";
 import { type Logger, withTimeLimit } from "../../storage/env/mod.ts";
 import type { Audit } from "../requests/pipeline/audit.ts";
@@ -26,7 +28,7 @@ import type { Figures } from "../requests/pipeline/serve.ts";
 import type { HotNames } from "../telemetry/hot_keys.ts";
 import type { ThreadView } from "../telemetry/advice.ts";
 import type { ThreadLoad } from "../telemetry/thread_meter.ts";
-import type { Commons } from "../requests/context/commons.ts";
+import type { CellChanges, Commons } from "../requests/context/commons.ts";
 import { answerRequests } from "./front_requests.ts";
 import { asUrgent, type Port } from "../transport/thread_channels/port.ts";
 import type { ServedDatabase } from "./served_database.ts";
@@ -48,9 +50,7 @@ export interface FrontSetup {
 /** The part of the node by which a front lets requests in. */
 export interface NodeState {
   readonly given: readonly AccessToken[];
-  readonly made: AccessState["tokens"]["all"];
   readonly endedTokens: AccessState["endedTokens"];
-  readonly cells: Commons["cells"];
   readonly uses: readonly QuotaUse[];
   readonly isClosed: boolean;
   readonly isAccessBehind: boolean;
@@ -63,9 +63,17 @@ export interface NodeState {
   readonly settings: Partial<AppConfig>;
 }
 
+/** The tokens and cells that have changed since the previous note. */
+export interface TokenNews {
+  readonly removedIds: readonly string[];
+  readonly changed: readonly MadeToken[];
+  readonly cells: CellChanges;
+}
+
 /** A note with the time, and with what has changed. */
 export interface StateNote extends Partial<NodeState> {
   readonly changeCount: number;
+  readonly tokens?: TokenNews;
   readonly map?: Pick<Standings, "shards" | "rule">;
   readonly monotonicMs: number;
   readonly nowMicros: number;
@@ -115,12 +123,13 @@ export class FrontHost implements FrontsView {
   #given: readonly AccessToken[];
   #told: Partial<NodeState> = {};
   #toldMap: unknown;
-  #toldTokens: unknown;
+  #toldTokens = TokenTable.empty;
 
   constructor(config: FrontHostConfig) {
     const { cluster, closing, config: { tokens } } = config.server.context;
     this.#config = config;
     this.#given = tokens;
+    config.commons.name([""]);
     config.server.fronts = this;
     config.server.quotas.onUses = () => this.tell();
     this.tell();
@@ -172,7 +181,11 @@ export class FrontHost implements FrontsView {
     // The front before it may have gone on for a moment after its port had closed.
     commons.release(number);
     this.fronts.set(port, front);
-    port.note("state", { ...this.#told, ...this.#time(), map: this.#map() } satisfies StateNote);
+    const tokens = { removedIds: [], changed: this.#toldTokens.all, cells: commons.cells };
+    port.note(
+      "state",
+      { ...this.#told, ...this.#time(), tokens, map: this.#map() } satisfies StateNote,
+    );
     port.onClose(() => {
       this.fronts.delete(port);
       this.showStopped(number);
@@ -199,19 +212,12 @@ export class FrontHost implements FrontsView {
   /** Tells all fronts the time, and what has changed. */
   tell({ onlyNews = false } = {}): void {
     const { server: { context: { cluster, closing }, quotas }, commons } = this.#config;
-    const { tokens: made, endedTokens, isClosed } = cluster.access;
+    const { endedTokens, isClosed } = cluster.access;
     const given = this.#given;
-    if (made !== this.#toldTokens || given !== this.#told.given) {
-      const ids = made.all.flatMap((
-        token,
-      ) => [token.tenant, ...bucketsOf(token).map(([id]) => id)]);
-      commons.name(new Set(["", ...given.map(({ name }) => name), ...ids]));
-    }
+    const tokens = this.#tokenNews();
     const state: NodeState = {
       given,
-      made: made === this.#toldTokens ? this.#told.made ?? [] : made.all,
       endedTokens,
-      cells: commons.cells,
       uses: quotas.uses,
       isClosed,
       isAccessBehind: cluster.isAccessBehind,
@@ -225,11 +231,10 @@ export class FrontHost implements FrontsView {
       .filter(([name, value]) => value !== this.#told[name as keyof NodeState]);
     const map = cluster.shardMap === this.#toldMap ? undefined : this.#map();
     this.#told = state;
-    this.#toldTokens = made;
     this.#toldMap = cluster.shardMap;
-    if (news.length > 0) commons.changeCount++;
+    if (news.length > 0 || tokens !== undefined) commons.changeCount++;
     else if (onlyNews && map === undefined) return;
-    const note: StateNote = { ...Object.fromEntries(news), ...this.#time(), map };
+    const note: StateNote = { ...Object.fromEntries(news), ...this.#time(), tokens, map };
     for (const port of this.fronts.keys()) port.note("state", note);
   }
 
@@ -298,6 +303,21 @@ export class FrontHost implements FrontsView {
     return answers;
   }
 
+  /** Returns the changes since the last note, if any, and gives cells to the new tenants and buckets. */
+  #tokenNews(): TokenNews | undefined {
+    const { server: { context: { cluster: { access: { tokens } } } }, commons } = this.#config;
+    if (tokens === this.#toldTokens && this.#given === this.#told.given) return undefined;
+    const changes = tokens.changesSince(this.#toldTokens);
+    this.#toldTokens = tokens;
+    const changed = changes.flatMap(({ after }) => after ?? []);
+    const replaced = changes.flatMap(({ before }) => before ?? []);
+    const cells = commons.name(
+      cellNames(this.#given, changed),
+      cellNames(this.#told.given, replaced),
+    );
+    return { removedIds: changes.flatMap(({ id, after }) => after ? [] : id), changed, cells };
+  }
+
   /** Returns the object of the last note, unless a value has changed. */
   #settings(): NodeState["settings"] {
     const { config } = this.#config.server.context;
@@ -323,4 +343,9 @@ export class FrontHost implements FrontsView {
     });
     return { shards: Array.from({ length: map.count }, shardOf), rule: map.rule };
   }
+}
+
+function cellNames(given: readonly AccessToken[] = [], made: readonly MadeToken[]): string[] {
+  return given.map(({ name }) => name)
+    .concat(made.flatMap((token) => [token.tenant, ...bucketsOf(token).map(([name]) => name)]));
 }

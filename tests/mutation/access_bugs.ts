@@ -24,8 +24,8 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "a revoked token stays in the map of headers",
     file: "server/requests/access/authenticator.ts",
-    find: "    this.#clearCaches();\n    const callers",
-    replace: "    const callers",
+    find: "        this.#byHeader.delete(caller.header);\n",
+    replace: "",
     tests: ["tests/server/api/routes/admin/tokens_test.ts"],
   },
   {

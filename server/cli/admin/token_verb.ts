@@ -19,7 +19,8 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
-import type { Token, Tokens } from "../support/responses.ts";
+import type { Token } from "../support/responses.ts";
+import { listTokens } from "../support/token_list.ts";
 import { type Segment, segment } from "../support/api_paths.ts";
 
 const route = "/v1/admin/tokens";
@@ -58,7 +59,7 @@ export function defineToken(command: Command, io: CliIo): void {
   };
   verb("list", "list the API-issued tokens that your token can manage", "token list")
     .action(async (options: ServerVerbOptions) => {
-      const answer = await clientOf(io, options).json<Tokens>(route);
+      const answer = await listTokens(clientOf(io, options));
       if (options.output === "json") return await printJson(io, answer);
       await printTokens(io, answer.tokens);
     });
@@ -209,12 +210,12 @@ async function pathOf(
   named: string,
   { withExpired = false } = {},
 ): Promise<`${typeof route}/${Segment}`> {
-  const { tokens: valid, ended = [] } = await client.json<Tokens>(
-    `${route}${withExpired ? "?ended=true" : ""}`,
-  );
-  const tokens = [...valid, ...ended.filter(({ revocable }) => revocable).reverse()];
   // Whoever has found a token that leaked has all of it at hand.
   const asked = /^ank_([0-9a-f]+)_[0-9a-f]{64}$/.exec(named)?.[1] ?? named;
+  // A longer text is no name, and may be a mistyped secret, which must not get into a URL.
+  const only = asked.length <= 64 ? asked : undefined;
+  const { tokens: valid, ended = [] } = await listTokens(client, { withEnded: withExpired, only });
+  const tokens = [...valid, ...ended.filter(({ revocable }) => revocable).reverse()];
   const token = tokens.find(({ id }) => id === asked) ?? tokens.find(({ name }) => name === asked);
   if (token !== undefined) return `${route}/${segment(token.id)}`;
   throw new CliError("not_found", `Cannot find the token ${asked}: see ankylo token list`);

@@ -10,9 +10,9 @@
 import { ArchiveError } from "../../node/mod.ts";
 import { versionstampText } from "../../formats/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import { withQuery } from "../support/key_argument.ts";
 import { localTimeText, readMoment, withLocalTimes } from "../support/moment_argument.ts";
-import type { Token, Tokens } from "../support/responses.ts";
+import type { Token } from "../support/responses.ts";
+import { listTokens } from "../support/token_list.ts";
 import { moment } from "../support/verb_options.ts";
 import type { ArchivedHistory, UndoContext } from "./context.ts";
 import { Ledger } from "./ledger.ts";
@@ -129,8 +129,7 @@ export async function planUndo(context: UndoContext, request: UndoRequest): Prom
 /** Returns the names of the caller's token and of those that it administers, also revoked ones, by ID. */
 async function readTokenNames({ client }: UndoContext): Promise<ReadonlyMap<string, string>> {
   const own = await client.json<Token>("/v1/token");
-  const path = withQuery("/v1/admin/tokens", { ended: "true" });
-  const { tokens = [], ended = [] } = await client.json<Partial<Tokens>>(path, { accepted: [403] });
+  const { tokens, ended = [] } = await listTokens(client, { withEnded: true, accepted: [403] });
   return new Map([own, ...tokens, ...ended].map(({ id, name }) => [id, name]));
 }
 

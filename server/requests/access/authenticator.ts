@@ -15,12 +15,19 @@
  * Invariants:
  *
  *  1. A secret has one {@linkcode Caller} for as long as it counts. Then that is ended, with all it has open.
- *  2. The map of headers has one entry for each secret at most, and none for a secret that has ended.
+ *  2. An issued secret gets its caller at its first use. A change or an expiry touches only its own callers.
+ *  3. The map of headers has one entry for each secret at most, and none for a secret that has ended.
  *
  * @module
  */
 import { hash, randomBytes } from "node:crypto";
-import { hasTrustedName, type MadeToken, ratesOf } from "../../node/mod.ts";
+import {
+  hasTrustedName,
+  type MadeToken,
+  secretEndsOf,
+  type TokenChange,
+  TokenTable,
+} from "../../node/mod.ts";
 import type { Timer } from "../../../storage/env/mod.ts";
 import type { WorkerContext } from "../context/context.ts";
 import { RequestError } from "../../formats/errors.ts";
@@ -28,12 +35,7 @@ import { type Caller, everybody, stranger } from "./caller.ts";
 import { type CachedLogin, isJwt, JwtCaller, JwtLogins, PendingLoginError } from "./jwt/logins.ts";
 import { refusal } from "./jwt/verifier.ts";
 import { Rights } from "./rights.ts";
-import {
-  type KnownTokens,
-  type TimedSecret,
-  timedSecrets,
-  TokenExpiries,
-} from "./token_expiries.ts";
+import { TokenExpiries } from "./token_expiries.ts";
 import { derivedIdPrefix } from "./token_ids.ts";
 import { TokenUses } from "./token_uses.ts";
 import type { AccessToken } from "../../config/credentials.ts";
@@ -56,6 +58,8 @@ export type AuthenticatorContext = Pick<
 type Holder = { -readonly [Name in keyof Caller]: Caller[Name] } & {
   /** Set for a secret that was issued by the API. */
   digest: string;
+  /** Its key in the map of headers, once it has had one. */
+  header: string;
   /** When its use is recorded next, on the monotonic clock. Never, unless the secret expires. */
   noteAtMs: number;
 };
@@ -80,9 +84,8 @@ export class Authenticator {
   #hasUnconfirmed = false;
   /** Set once a wait for the cluster has timed out. */
   #hasWaitedInVain = false;
-  #made = new Map<string, Holder>();
-  /** The secrets that have expired, by digest. */
-  #expired = new Map<string, TimedSecret>();
+  /** The callers of the issued secrets that were used, by digest. */
+  readonly #made = new Map<string, Holder>();
   /** Callers under a former derived ID, with their digests. Their open requests last as long as the token. */
   readonly #renamed = new Map<Holder, string>();
   /** Set while the API is open. */
@@ -92,7 +95,9 @@ export class Authenticator {
   #waiting: PromiseWithResolvers<void> & { readonly timer: Timer } | undefined;
   /** The state that `#made` comes from. */
   #access: WorkerContext["cluster"]["access"] | undefined;
-  /** The earliest end of a secret. */
+  #tokens = TokenTable.empty;
+  /** The time of the cluster at the last look, and the first end of a secret after it. */
+  #nowMicros = -Infinity;
   #nextEndMicros = Infinity;
   #lookAtMs = -Infinity;
 
@@ -158,7 +163,9 @@ export class Authenticator {
       caller.isEnded = true;
       this.#renamed.delete(caller);
     }
-    this.#changed(before, this.#given);
+    const gone = [...before].filter(([digest, caller]) => this.#given.get(digest) !== caller);
+    this.#clearCaches();
+    this.#changed(gone.map(([, caller]) => caller));
     this.look();
   }
 
@@ -203,12 +210,11 @@ export class Authenticator {
   /** Records that callers have streams open, which use their tokens without further requests. */
   noteOpen(streaming: ReadonlySet<unknown>): void {
     if (streaming.size === 0) return;
-    const callers = new Set(
-      streaming.values().map((caller) => caller instanceof JwtCaller ? caller.named : caller),
-    );
     const nowMs = this.#context.clock.monotonicMs();
-    for (const caller of this.#made.values()) {
-      if (nowMs >= caller.noteAtMs && callers.has(caller)) this.#noteUse(caller, nowMs);
+    for (const one of streaming) {
+      const { digest = "" } = (one instanceof JwtCaller ? one.named : one ?? {}) as Partial<Holder>;
+      const caller = this.#made.get(digest);
+      if (caller !== undefined && nowMs >= caller.noteAtMs) this.#noteUse(caller, nowMs);
     }
   }
 
@@ -265,12 +271,19 @@ export class Authenticator {
     const { cluster, clock } = this.#context;
     const { access } = cluster;
     const nowMicros = cluster.nowMicros();
-    const isChanged = access !== this.#access &&
-      (this.#access === undefined || !haveSameTerms(access, this.#access));
+    const changes = access.tokens.changesSince(this.#tokens);
+    const ending = nowMicros < this.#nextEndMicros
+      ? []
+      : access.tokens.withSecretEnding(this.#nextEndMicros, nowMicros);
     this.#access = access;
-    if (isChanged || nowMicros >= this.#nextEndMicros) {
-      this.#renewMade(access.tokens.all, nowMicros);
-      this.#renewExpired(timedSecrets(access), nowMicros / 1_000);
+    this.#tokens = access.tokens;
+    this.#nowMicros = nowMicros;
+    this.#nextEndMicros = access.tokens.nextSecretEnd(nowMicros);
+    if (changes.length + ending.length > 0) {
+      this.#renewMade(
+        changes.concat(ending.map((one) => ({ id: one.id, before: one, after: one }))),
+      );
+      this.expiries.sweep(access);
     }
     this.#isBehind = cluster.isAccessBehind;
     if (!this.isBehind) this.#endWait();
@@ -329,20 +342,21 @@ export class Authenticator {
     this.expiries.note(caller.digest, { atMs, isRejected: false });
   }
 
-  #noteRejection(secret: TimedSecret | undefined): void {
+  /** Records a request with a secret that has no caller, if the cluster has issued it and not revoked it. */
+  #noteRejection(digest = ""): void {
+    const isIssued = this.#tokens.withDigest(digest) !== undefined ||
+      this.#access?.endedTokens?.some(({ expired }) => expired?.digest === digest);
     const atMs = this.#context.cluster.nowMicros() / 1_000;
-    if (secret !== undefined) this.expiries.note(secret.digest, { atMs, isRejected: true });
+    if (isIssued) this.expiries.note(digest, { atMs, isRejected: true });
   }
 
-  #renewExpired(secrets: readonly TimedSecret[], nowMs: number): void {
-    const expired = secrets.filter(({ endsAtMs }) => endsAtMs <= nowMs);
-    this.#expired = new Map(expired.map((secret) => [secret.digest, secret]));
-    this.expiries.keepOnly(secrets);
+  #noteRejectedName(name: string): void {
+    const ended = this.#access?.endedTokens?.find((one) => one.expired && one.name === name);
+    this.#noteRejection((this.#tokens.named(name) ?? ended?.expired)?.digest);
   }
 
   #named(name: string): Holder | undefined {
-    const made = this.#access?.tokens.named(name);
-    return this.#givenNamed(name) ?? (made && this.#made.get(made.digest));
+    return this.#givenNamed(name) ?? this.#madeCaller(this.#tokens.named(name)?.digest);
   }
 
   #givenNamed(name: string): Holder | undefined {
@@ -353,9 +367,7 @@ export class Authenticator {
     if (this.#isBehind && this.#givenNamed(name) === undefined) throw this.#behindError();
     const caller = this.selected(name);
     if (caller === undefined) {
-      this.#noteRejection(
-        this.#expired.values().find((one) => one.kind === "token" && one.name === name),
-      );
+      this.#noteRejectedName(name);
       const message = "Authentication failed: the certificate's common name or " +
         "--etcd-default-token names no access token, or one that has expired or was revoked, " +
         "or one that a tenant or a sign-up service has issued";
@@ -378,12 +390,9 @@ export class Authenticator {
 
   #findForRule(name: string): Holder {
     if (this.#isBehind) throw this.#behindError();
-    const made = this.#access?.tokens.named(name);
-    const caller = made && this.#made.get(made.digest);
+    const caller = this.#madeCaller(this.#tokens.named(name)?.digest);
     if (caller === undefined) {
-      this.#noteRejection(
-        this.#expired.values().find((one) => one.kind === "token" && one.name === name),
-      );
+      this.#noteRejectedName(name);
       throw refusal(
         `maps to the token ${name}, which does not exist, has expired, or is a root token`,
       );
@@ -420,14 +429,14 @@ export class Authenticator {
       );
     }
     const digest = token.startsWith(madePrefix) ? hash("sha256", token) : "";
-    const caller = this.#given.get(digestOf(token)) ?? this.#made.get(digest);
+    const caller = this.#given.get(digestOf(token)) ?? this.#madeCaller(digest);
     if (caller === undefined && this.#logins !== undefined && isJwt(token)) {
       const cached = this.#logins.find(`Bearer ${token}`, nowMs);
       if (cached === undefined) throw new PendingLoginError(this.#logins.verify(token));
       return this.#jwtCallerOf(cached, nowMs);
     }
     if (caller === undefined) {
-      this.#noteRejection(this.#expired.get(digest));
+      this.#noteRejection(digest);
       const found = this.#retired.has(digestOf(token))
         ? "the root token was retired when it was removed from the members' token files; " +
           "use a current one, or undo that with --reinstate-token, as the node's log advises"
@@ -438,41 +447,69 @@ export class Authenticator {
     }
     if (caller.made !== undefined) this.uses.note(caller.id);
     // One spelling only: a client could fill the map with others.
-    if (authorization === `Bearer ${token}`) this.#byHeader.set(authorization, caller);
+    if (authorization === `Bearer ${token}`) {
+      this.#byHeader.set(caller.header = authorization, caller);
+    }
     return caller;
   }
 
-  #renewMade(tokens: readonly MadeToken[], nowMicros: number): void {
-    const before = this.#made;
-    this.#made = new Map();
-    this.#nextEndMicros = Infinity;
-    const add = (made: MadeToken, digest: string, untilMicros: number) => {
-      const endsAtMicros = Math.min(untilMicros, made.expiresAtMicros ?? Infinity);
-      if (endsAtMicros <= nowMicros) return;
-      const { id, tenant, rights } = made;
-      const caller = before.get(digest) ?? holder({ id, tenant, rights: new Rights(rights), made });
-      caller.made = made;
-      caller.endsAtMicros = endsAtMicros;
-      caller.digest = digest;
-      caller.noteAtMs = endsAtMicros === Infinity ? Infinity : -Infinity;
-      this.#made.set(digest, caller);
-      this.#nextEndMicros = Math.min(this.#nextEndMicros, endsAtMicros);
-    };
-    for (const made of tokens) {
-      add(made, made.digest, Infinity);
-      if (made.old !== undefined) add(made, made.old.digest, made.old.untilMicros);
+  /** Returns the caller of an issued secret, if that is valid. */
+  #madeCaller(digest = ""): Holder | undefined {
+    const known = this.#made.get(digest);
+    if (known !== undefined) return known;
+    const made = this.#tokens.withDigest(digest);
+    if (made === undefined) return undefined;
+    const { id, tenant, rights } = made;
+    const caller = holder({ id, tenant, rights: new Rights(rights), made });
+    caller.digest = digest;
+    if (!this.#extend(caller, made)) return undefined;
+    this.#made.set(digest, caller);
+    return caller;
+  }
+
+  /** Gives a caller the current terms of its token. Returns false if its secret has ended. */
+  #extend(caller: Holder, made: MadeToken): boolean {
+    const [, endsAtMicros = -Infinity] =
+      secretEndsOf(made).find(([digest]) => digest === caller.digest) ?? [];
+    if (endsAtMicros <= this.#nowMicros) return false;
+    caller.made = made;
+    caller.endsAtMicros = endsAtMicros;
+    caller.noteAtMs = endsAtMicros === Infinity ? Infinity : -Infinity;
+    return true;
+  }
+
+  #renewMade(changes: readonly TokenChange[]): void {
+    const gone: Holder[] = [];
+    for (const { before, after } of changes) {
+      if (before === undefined) continue;
+      // A name stands for the current secret.
+      this.#byName.delete(before.name);
+      this.#byRule.delete(before.name);
+      for (const [digest] of secretEndsOf(before)) {
+        const caller = this.#made.get(digest);
+        if (caller === undefined || (after && this.#extend(caller, after))) continue;
+        this.#made.delete(digest);
+        this.#byHeader.delete(caller.header);
+        gone.push(caller);
+      }
     }
-    this.#changed(before, this.#made);
+    this.#changed(gone);
   }
 
   /** Ends the callers that are gone. */
-  #changed(before: ReadonlyMap<string, Holder>, now: ReadonlyMap<string, Holder>): void {
-    this.#clearCaches();
-    const callers = [...this.#given.values(), ...this.#made.values()];
-    this.#isShared = callers.some(({ tenant }) => tenant !== callers[0].tenant);
-    const gone = [...before].filter(([digest, caller]) => now.get(digest) !== caller);
-    for (const [, caller] of gone) caller.isEnded = true;
+  #changed(gone: readonly Holder[]): void {
+    this.#isShared = this.#hasSeveralTenants();
+    for (const caller of gone) caller.isEnded = true;
     if (gone.length > 0) this.#onEnded();
+  }
+
+  /** It ends early, because a tenant has few tokens. */
+  #hasSeveralTenants(): boolean {
+    const tenants = new Set(this.#given.values().map(({ tenant }) => tenant));
+    for (const { tenant, expiresAtMicros = Infinity } of this.#tokens) {
+      if (expiresAtMicros > this.#nowMicros && tenants.add(tenant).size > 1) break;
+    }
+    return tenants.size > 1;
   }
 }
 
@@ -490,6 +527,7 @@ function holder({ id, tenant, rights, made }: Caller): Holder {
     isEnded: false,
     isUnconfirmed: false,
     digest: "",
+    header: "",
     noteAtMs: Infinity,
   };
 }
@@ -497,18 +535,6 @@ function holder({ id, tenant, rights, made }: Caller): Holder {
 function tokenIn(authorization: string | null): string | undefined {
   if (authorization === null || authorization.length > headerLengthMax) return undefined;
   return bearer.exec(authorization)?.[1];
-}
-
-/** Compares secrets and rate limits. Nothing else of a token changes but its last use. */
-function haveSameTerms(left: KnownTokens, right: KnownTokens): boolean {
-  const expiredCount = ({ endedTokens = [] }: KnownTokens): number =>
-    endedTokens.filter(({ expired }) => expired !== undefined).length;
-  return left.endedTokens?.at(-1)?.id === right.endedTokens?.at(-1)?.id &&
-    expiredCount(left) === expiredCount(right) &&
-    right.tokens.changesSince(left.tokens).every(({ before, after }) =>
-      before && after && before.digest === after.digest &&
-      String(ratesOf(before)) === String(ratesOf(after))
-    );
 }
 
 /** Also `db.` alone, as from a script whose variable was empty: it opens nothing. */

@@ -13,7 +13,7 @@ import { type CredentialExpiry, isExpiring } from "../../telemetry/credential_ex
 export type KnownTokens = Pick<AccessState, "tokens" | "endedTokens">;
 
 /** A secret with an expiry time, which may have passed. */
-export interface TimedSecret {
+interface TimedSecret {
   readonly kind: "token" | "old_secret";
   readonly id: string;
   readonly name: string;
@@ -38,7 +38,7 @@ const oldSecretIdleMs = 60_000;
 const rejectedIdleMsMax = 300_000;
 
 /** Returns all secrets with an expiry time. Revoked ones are not among them. */
-export function timedSecrets({ tokens, endedTokens = [] }: KnownTokens): TimedSecret[] {
+function timedSecrets({ tokens, endedTokens = [] }: KnownTokens): TimedSecret[] {
   const secrets: TimedSecret[] = [];
   for (const token of tokens) {
     const { id, name, digest, old, expiresAtMicros = Infinity, usedAtMicros = -Infinity } = token;
@@ -69,6 +69,7 @@ export function timedSecrets({ tokens, endedTokens = [] }: KnownTokens): TimedSe
 /** The uses of secrets with an expiry time. */
 export class TokenExpiries {
   #uses = new Map<string, { readonly atMs: number; readonly isRejected: boolean }>();
+  #keptCount = 0;
 
   get isEmpty(): boolean {
     return this.#uses.size === 0;
@@ -79,10 +80,14 @@ export class TokenExpiries {
     if (use.isRejected || !this.#uses.get(digest)?.isRejected) this.#uses.set(digest, use);
   }
 
-  /** Forgets the uses of all other secrets. */
-  keepOnly(secrets: readonly TimedSecret[]): void {
-    const digests = new Set(secrets.map(({ digest }) => digest));
-    for (const digest of this.#uses.keys()) if (!digests.has(digest)) this.#uses.delete(digest);
+  /** Forgets the uses of unknown secrets, once the record has doubled. */
+  sweep({ tokens, endedTokens = [] }: KnownTokens): void {
+    if (this.#uses.size <= 2 * this.#keptCount) return;
+    const expired = new Set(endedTokens.map(({ expired }) => expired?.digest));
+    for (const digest of this.#uses.keys()) {
+      if (!tokens.withDigest(digest) && !expired.has(digest)) this.#uses.delete(digest);
+    }
+    this.#keptCount = this.#uses.size;
   }
 
   /** Empties the record of an HTTP worker, and returns it for `add` on the main thread. */

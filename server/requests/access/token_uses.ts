@@ -7,13 +7,15 @@
  * @module
  */
 import type { MadeToken } from "../../node/mod.ts";
-import type { Timer } from "../../../storage/env/mod.ts";
+import { batchesOf, type Timer } from "../../../storage/env/mod.ts";
 import type { WorkerContext } from "../context/context.ts";
 
 const hourMicros = 3_600_000_000;
 /** Uses gather for this long. */
 const gatherMs = 2_000;
 const tellMsMax = 15_000;
+/** Keeps the pause short for which a member applies one report. */
+const reportLengthMax = 1_000;
 
 /** Notes uses, and tells the cluster. */
 export class TokenUses {
@@ -55,16 +57,17 @@ export class TokenUses {
   /** Never rejects. */
   async #tell(): Promise<void> {
     const { cluster, clock } = this.#context;
-    const news = cluster.access.tokens.all.filter((token) =>
-      this.lastOf(token) !== token.usedAtMicros
-    );
+    const news = [...this.#usedAt.keys()].flatMap((id) => cluster.access.tokens.get(id) ?? [])
+      .filter((token) => this.lastOf(token) !== token.usedAtMicros);
     const hours = Map.groupBy(news, (token) => this.lastOf(token) ?? 0);
     this.#usedAt.clear();
     this.#timer = undefined;
     for (const [atMicros, tokens] of hours) {
-      const change = { step: "use", ids: tokens.map(({ id }) => id), atMicros } as const;
-      await cluster.run({ kind: "access", change }, { deadlineMs: clock.monotonicMs() + tellMsMax })
-        .catch(this.#askAgain);
+      for (const ids of batchesOf(tokens.map(({ id }) => id), reportLengthMax)) {
+        const change = { step: "use", ids, atMicros } as const;
+        const deadlineMs = clock.monotonicMs() + tellMsMax;
+        await cluster.run({ kind: "access", change }, { deadlineMs }).catch(this.#askAgain);
+      }
     }
   }
 }

@@ -16,8 +16,10 @@
 import { invariant, type OtherThreads } from "../../../storage/env/mod.ts";
 import { poolNames } from "../../config/memory_plan.ts";
 
-/** A name beyond them counts in each thread by itself. Pages that nobody has touched take no memory. */
-const cellCount = 32_768;
+/** Two for each token. A name beyond them counts in each thread by itself. Untouched pages take no memory. */
+const cellCount = 102_400;
+/** A freed cell rests until this many others are free, because a thread may still write to it. */
+const restingCount = 4_096;
 /** Requests, streams and watches, and four for each memory pool. */
 const supplyCount = 3 + 4 * poolNames.length;
 const threadLength = supplyCount * cellCount;
@@ -32,6 +34,9 @@ export interface Buckets {
   set(id: string, fullAtMs: number): boolean;
 }
 
+/** New cells by name. 0 takes a name's cell away. */
+export type CellChanges = ReadonlyMap<string, number>;
+
 /** Returns the memory for a main thread and its fronts. */
 export function commonMemory(frontCount: number): SharedArrayBuffer {
   return new SharedArrayBuffer(headSizeBytes + 8 * (cellCount + (frontCount + 1) * threadLength));
@@ -41,7 +46,7 @@ export function commonMemory(frontCount: number): SharedArrayBuffer {
 export class Commons implements Buckets {
   readonly memory: SharedArrayBuffer;
   /** The cells of tenants and tokens. */
-  cells: ReadonlyMap<string, number> = new Map();
+  readonly cells = new Map<string, number>();
   /** Time by which the monotonic clock of the main thread is ahead of this one's. */
   aheadMs = 0;
   /** One number: the memory limit in bytes, or 0 until it changes. */
@@ -52,7 +57,9 @@ export class Commons implements Buckets {
   readonly #buckets: Float64Array;
   readonly #amounts: Float64Array;
   #supplyCount = 0;
-  #lastCell = 0;
+  /** Only in the main thread: how often each name is held, and the freed cells, oldest first. */
+  readonly #holdCounts = new Map<string, number>();
+  readonly #freed = new Set<number>();
   #highestCell = 0;
 
   /** @param thread 0 for the main thread; fronts count from 1. */
@@ -140,20 +147,44 @@ export class Commons implements Buckets {
     }
   }
 
-  /** Gives cells to these names, and to no others. A cell is given again as late as possible. */
-  name(names: ReadonlySet<string>): void {
-    const cells = new Map([...this.cells].filter(([name]) => names.has(name)));
-    const taken = new Set(cells.values());
-    for (const name of names) {
-      if (cells.has(name) || cells.size === cellCount - 1) continue;
-      do this.#lastCell = this.#lastCell % (cellCount - 1) + 1; while (taken.has(this.#lastCell));
-      const cell = this.#lastCell;
-      this.#highestCell = Math.max(this.#highestCell, cell);
-      cells.set(name, cell);
-      taken.add(cell);
-      this.#buckets[cell] = 0;
-      for (let at = cell; at < this.#amounts.length; at += cellCount) this.#amounts[at] = 0;
+  /** In the main thread: gives cells to names, and frees those of names that were dropped as often as held. */
+  name(held: readonly string[], dropped: readonly string[] = []): CellChanges {
+    const counts = this.#holdCounts;
+    const changes = new Map<string, number>();
+    for (const name of held) counts.set(name, (counts.get(name) ?? 0) + 1);
+    for (const name of dropped) {
+      const count = (counts.get(name) ?? 0) - 1;
+      if (count > 0) counts.set(name, count);
+      else if (counts.delete(name) && this.cells.has(name)) {
+        this.#freed.add(this.cells.get(name) as number);
+        changes.set(name, 0);
+      }
     }
-    this.cells = cells;
+    for (const name of held) {
+      if (!this.cells.has(name) && !changes.has(name)) changes.set(name, this.#freeCell());
+    }
+    this.follow(changes);
+    return changes;
+  }
+
+  /** Applies the result of `name` in another thread. */
+  follow(changes: CellChanges): void {
+    for (const [name, cell] of changes) {
+      if (cell === 0) this.cells.delete(name);
+      else this.cells.set(name, cell);
+    }
+  }
+
+  /** Returns an empty cell, or 0 if there is none. */
+  #freeCell(): number {
+    const hasUnused = this.#highestCell < cellCount - 1;
+    if (hasUnused && this.#freed.size <= restingCount) return ++this.#highestCell;
+    const [cell = 0] = this.#freed;
+    if (!this.#freed.delete(cell)) return 0;
+    this.#buckets[cell] = 0;
+    for (let at = cell; at < this.#amounts.length; at += cellCount) {
+      if (this.#amounts[at]) this.#amounts[at] = 0;
+    }
+    return cell;
   }
 }

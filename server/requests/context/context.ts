@@ -167,7 +167,7 @@ export interface WorkerContext {
       | "run"
       | "shardMap"
     >
-    & { readonly access: Pick<ClusterAdmin["access"], "isClosed" | "tokens"> };
+    & { readonly access: Pick<ClusterAdmin["access"], "isClosed" | "tokens" | "endedTokens"> };
   readonly node: Pick<NodeView, "agreedMicros" | "timeScale">;
   /** Measures this thread. Absent where the application has no thread of its own. */
   readonly meter?: ThreadMeter;

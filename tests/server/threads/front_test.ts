@@ -37,9 +37,9 @@ Deno.test("autoFrontCount() leaves each data thread a core, and gives it four fr
 Deno.test("Commons.release() clears one thread's amounts for every supply and client", () => {
   const memory = commonMemory(2);
   const threads = [0, 1, 2].map((thread) => new Commons(memory, thread));
-  threads[0].name(new Set(["removed", "a"]));
-  threads[0].name(new Set(["a", "b"]));
-  for (const thread of threads) thread.cells = threads[0].cells;
+  threads[0].name(["removed", "a"]);
+  threads[0].name(["b"], ["removed"]);
+  for (const thread of threads.slice(1)) thread.follow(threads[0].cells);
   const supplies = [1, 2, 3].map(() => threads.map((thread) => thread.supply()));
   for (const [, ended, running] of supplies) {
     for (const client of "ab") {

@@ -69,8 +69,10 @@ function Remedies({ holders, blocks, refresh }) {
 
 export function Holders() {
   const { value, refresh } = useAnswer("/v1/admin/holders", 5_000);
-  const hasClients = value?.holders.some(({ kind }) => clientKinds.includes(kind));
-  const { value: issued } = useAnswer(hasClients ? "/v1/admin/tokens" : null, 30_000);
+  const clients = value?.holders.filter(({ kind, owner }) => owner && clientKinds.includes(kind));
+  const owners = [...new Set(clients?.map(({ owner }) => owner))].slice(0, 100).sort();
+  const query = new URLSearchParams(owners.map((owner) => ["only", owner]));
+  const { value: issued } = useAnswer(query.size > 0 ? `/v1/admin/tokens?${query}` : null, 30_000);
   if (value === undefined) return null;
   const { missingNodes } = value;
   // A client's pin has the ID of its token, and the other pages show the name.

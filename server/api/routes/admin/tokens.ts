@@ -21,6 +21,7 @@ import {
   type Right,
   rightLevels,
   tokenCountMax,
+  type TokenTable,
 } from "../../../node/mod.ts";
 import { type Authenticator, madePrefix } from "../../../requests/access/authenticator.ts";
 import { type Caller, tokenEnded } from "../../../requests/access/caller.ts";
@@ -50,6 +51,7 @@ import * as schemas from "../../../formats/schemas.ts";
 import { timeText } from "../../../formats/times.ts";
 import { timeOrNull } from "../../archive_tasks/archive_tasks.ts";
 import { claimOf, confirmClaim, signUpPrefixOf, tenantExists } from "./sign_up.ts";
+import { candidatesOf, pageFields, pageLengthMax, pageOf } from "./token_pages.ts";
 import type { TypeOf } from "../../../formats/schema_types.ts";
 
 const { described, listSchema, nullable, objectSchema } = schemas;
@@ -58,7 +60,7 @@ const path = "/v1/admin/tokens";
 const dayMs = 86_400_000;
 const rightCountMax = 32;
 const namedCountMax = 10;
-/** The meta group writes its state whole. */
+/** Every thread holds all tokens in memory. */
 const prefixSizeBytesMax = 256;
 
 /** Returns a field for a duration in milliseconds, whose `limit` is in seconds. */
@@ -131,6 +133,7 @@ const problems = [...writeProblems, "refused"] as const;
 
 export const tokensSchema = objectSchema("Tokens", {
   tokens: listSchema(tokenSchema),
+  "next?": described("integer", "The `after` of the next page; absent on the last one"),
   "ended?": listSchema(objectSchema("EndedToken", {
     id: "string",
     name: "string",
@@ -200,16 +203,25 @@ export function tokenRoutes(authenticator: Authenticator) {
       // A leaked token can exhaust its issuer's rate limit; the issuer must still find it.
       traits: { ...traits.localRead, auditLevel: "admin", isRateLimited: false },
       summary: "List the API-issued tokens that the caller administers, oldest first",
-      parameters: { ended: "Also name the latest revoked and expired tokens" },
-      query: { ended: flag },
+      parameters: {
+        ended: "Also name the latest revoked and expired tokens",
+        limit: `Length of the page; ${pageLengthMax} by default`,
+        after: "The `next` of the previous page",
+        only: "List only the tokens with these IDs or names",
+      },
+      query: { ended: flag, ...pageFields },
       answer: tokensSchema,
       problems: ["no_leader", "stopping", "deadline_exceeded"],
-      async handle(exchange, { ended = false }) {
-        checkIsAdmin(exchange.caller);
-        const tokens = (await tokensOf(exchange)).filter((one) => manages(exchange.caller, one));
+      async handle(exchange, { ended = false, ...page }) {
+        const { caller } = exchange;
+        checkIsAdmin(caller);
+        const candidates = candidatesOf(await tokensOf(exchange), caller.rights, page.only);
+        const listed = living(exchange, candidates).filter((one) => manages(caller, one));
+        const { tokens, next } = pageOf(listed, page);
         const nowMicros = exchange.context.cluster.nowMicros();
         return unstored(exchange.answerObject({
           tokens: tokens.map((token) => madeObject(token, nowMicros)),
+          ...next !== undefined && { next },
           ...ended && { ended: endedTokensOf(exchange) },
         }));
       },
@@ -254,7 +266,7 @@ export function tokenRoutes(authenticator: Authenticator) {
         const { value } = await exchange.readMessage({ isOptional: true });
         const { keepOld: keepOldMs = 0, ttl: ttlMs } = readFields(rotateFields, value);
         const asked = exchange.path.slice(path.length + 1, -"/rotate".length);
-        let token = tokenOfId(caller, await tokensOf(exchange), asked);
+        let token = await livingToken(exchange, asked);
         // Another token has a rate and a share of its own too.
         if (token.id !== caller.id && !token.makers.includes(caller.id) && !caller.rights.isAll) {
           throw forbidden("admin", "all keys to rotate a token that it did not issue");
@@ -324,9 +336,12 @@ export function tokenRoutes(authenticator: Authenticator) {
       async handle(exchange, { made: cascades }) {
         checkIsAdmin(exchange.caller);
         const tokens = await tokensOf(exchange);
-        const known = [...tokens, ...expiredTokensOf(exchange)];
-        const { id } = tokenOfId(exchange.caller, known, exchange.path.slice(path.length + 1));
-        const descendants = tokens.filter(({ makers }) => makers.includes(id));
+        const id = exchange.path.slice(path.length + 1);
+        managed(
+          exchange.caller,
+          tokens.get(id) ?? expiredTokensOf(exchange).find((one) => one.id === id),
+        );
+        const descendants = living(exchange, tokens.descendantsOf(id));
         if (cascades === undefined && descendants.length > 0) throw hasDescendants(descendants);
         // Without a choice, a descendant that is issued concurrently must not survive.
         await run(exchange, { step: "revoke", id, withMade: cascades ?? true });
@@ -395,7 +410,7 @@ async function limited(
 ): Promise<MadeToken> {
   const { caller } = exchange;
   const asked = exchange.path.slice(path.length + 1, -"/limit".length);
-  const token = tokenOfId(caller, await tokensOf(exchange), asked);
+  const token = await livingToken(exchange, asked);
   // A change of its own limit could undo a concurrent one by its issuer.
   if (token.id === caller.id) {
     throw new RequestError(
@@ -496,18 +511,26 @@ function sharesRate({ id, tenant }: Caller, token: MadeToken): boolean {
   return token.tenant === tenant && token.makers.includes(id);
 }
 
-/** Returns the living tokens, with all changes that were answered. */
-async function tokensOf(exchange: MainExchange): Promise<readonly MadeToken[]> {
+/** Returns the tokens, with all changes that were answered. Some may have expired. */
+async function tokensOf(exchange: MainExchange): Promise<TokenTable> {
   const { deadlineMs, context: { cluster } } = exchange;
   if (cluster.access.isClosed || cluster.isAccessBehind) {
     await cluster.refreshAccess({ deadlineMs });
   }
   // This node may have learnt of it just now.
   if (exchange.caller.isEnded === true) throw tokenEnded();
-  const nowMicros = cluster.nowMicros();
-  return cluster.access.tokens.all.filter((token) =>
-    (token.expiresAtMicros ?? Infinity) > nowMicros
-  );
+  return cluster.access.tokens;
+}
+
+function living({ context }: MainExchange, tokens: readonly MadeToken[]): MadeToken[] {
+  const nowMicros = context.cluster.nowMicros();
+  return tokens.filter(({ expiresAtMicros = Infinity }) => expiresAtMicros > nowMicros);
+}
+
+/** Returns a valid token that the caller administers. */
+async function livingToken(exchange: MainExchange, id: string): Promise<MadeToken> {
+  const token = (await tokensOf(exchange)).get(id);
+  return managed(exchange.caller, living(exchange, token ? [token] : []).at(0));
 }
 
 type Revocable = Pick<MadeToken, "id" | "rights">;
@@ -537,6 +560,7 @@ function endedTokensOf(
     .filter(({ id, makers }) =>
       caller.rights.isAll || makers.includes(caller.id) || revocable.has(id)
     )
+    .slice(-2 * pageLengthMax)
     .map(({ id, name }) => ({ id, name, ...revocable.has(id) && { revocable: true } }));
 }
 
@@ -544,12 +568,7 @@ function manages({ rights }: Caller, token: Revocable): boolean {
   return token.rights.every(({ prefix }) => rights.covers("admin", prefixRange(prefix)));
 }
 
-function tokenOfId<Token extends Revocable>(
-  caller: Caller,
-  tokens: readonly Token[],
-  id: string,
-): Token {
-  const token = tokens.find((token) => token.id === id);
+function managed<Token extends Revocable>(caller: Caller, token: Token | undefined): Token {
   if (token !== undefined) {
     if (manages(caller, token)) return token;
     throw forbidden("admin", "all prefixes of that token");

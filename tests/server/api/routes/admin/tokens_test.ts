@@ -138,7 +138,7 @@ Deno.test("a new permission ends at a separator, unless it asks for a partial na
   const partial = { prefix: "tenant/1", can: "write", partial: true };
   await h.make(root, "new", [...whole, partial, { all: true, can: "read" }]);
   await grant(h.cluster, { name: "stored" }, { "tenant/1": "write" });
-  const { tokens: [, created, stored] } = await h.done(root, "GET", path);
+  const { tokens: [stored, , created] } = await h.done(root, "GET", path);
   deepEqual(created.rights, [...whole, partial, { prefix: "", can: "read" }]);
   deepEqual(stored.rights, [partial]);
 });
