@@ -89,7 +89,8 @@ export type {
 } from "../cluster/state/switchover_state.ts";
 export type { Failover, FencingChange, FoundPromotion } from "../cluster/state/fencing_state.ts";
 export { type RetryScope, retryScopeId, retryScopeOf } from "../cluster/state/retry_scope.ts";
-export { emptyAccess, isNamingKey } from "../cluster/state/access_state.ts";
+export { emptyAccess, isNamingKey, tokenCountMax } from "../cluster/state/access_state.ts";
+export type { TokenChange, TokenTable } from "../cluster/state/token_table.ts";
 export type { MadeToken, TokenLimit } from "../cluster/state/made_token.ts";
 export { mergedRetirements, type RetiredToken } from "../cluster/state/retired_tokens.ts";
 export * from "../cluster/state/imported_configuration.ts";

@@ -24,6 +24,7 @@ const inTimeline: readonly string[] = [
   `discarded/${version}`,
   `gap/${version}-${version}`,
   `(?:drill|config|clock)/${version}[.]json`,
+  `config/${version}-${version}[.]json`,
   `pending/${version}-${version}-[0-9a-f]{8}/${version}-${version}[.]sst`,
   `pending/${version}-${version}-[0-9a-f]{8}/(?:config|clock)/${version}[.]json`,
 ];

@@ -13,7 +13,7 @@
  * @module
  */
 import type { Clock } from "../env/mod.ts";
-import { configurationsIn } from "./configuration_objects.ts";
+import { configurationsIn, supersededConfigurations } from "./configuration_objects.ts";
 import { readDamageNotices } from "./damage_notices.ts";
 import { earlierTimelines, type RelatedTimeline } from "./ended_timelines.ts";
 import { fetchManifest } from "./fetched_segment.ts";
@@ -292,13 +292,12 @@ function objectsBefore(
     // Other backups of the base's own version stay, because a concurrent expiry may have chosen one of them.
     return job === undefined ? to <= logStart : to < baseVersion;
   });
-  // The last of these is the configuration of the base backup.
-  const snapshots = configurationsIn(objects)
-    .filter((one) => one.name.startsWith(`${name}/config/`) && one.version <= baseVersion);
+  const own = configurationsIn(objects).filter((one) => one.name.startsWith(`${name}/config/`));
+  const snapshots = supersededConfigurations(own, baseVersion);
   const pending = pendingLogsIn(objects).filter(({ start, end }) =>
     Math.max(start, end) <= logStart
   );
-  return [...segments, ...snapshots.slice(0, -1), ...pending.flatMap((log) => log.objects)];
+  return [...segments, ...snapshots, ...pending.flatMap((log) => log.objects)];
 }
 
 function whyNothingExpires(survey: Survey, start: number | undefined): string {

@@ -61,7 +61,8 @@ export class LifecycleRules {
 export async function renewMetadata(
   { store, folder }: { readonly store: ObjectStore; readonly folder: string },
 ): Promise<void> {
-  const snapshots = (await listConfigurations(store, folder)).slice(-1).map(({ name }) => name);
+  const snapshots = (await listConfigurations(store, folder)).slice(-1)
+    .flatMap(({ name, baseName }) => [baseName ?? [], name].flat());
   for (const name of [`past/${timelineOf(folder)}.json`, ...snapshots]) {
     const bytes = await ifReadable(store.get(name));
     if (bytes !== undefined) await store.put(name, bytes);

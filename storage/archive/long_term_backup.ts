@@ -12,12 +12,12 @@
  * @module
  */
 import { checkReached, planRoute } from "./archive_route.ts";
-import { configurationName } from "./configuration_objects.ts";
+import { configurationName, getConfiguration } from "./configuration_objects.ts";
 import { fetchManifest } from "./fetched_segment.ts";
 import { type History, listHistoryConfigurations, readHistory } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
 import { listArchive } from "./inventory.ts";
-import { getMetadata, putMetadata } from "./metadata_object.ts";
+import { putMetadata } from "./metadata_object.ts";
 import { ArchiveError, ifIntact } from "./object_store.ts";
 import { checkPointName, getRestorePoint, putRestorePoint } from "./restore_points.ts";
 import { type Segment, segmentName, versionName } from "./segment.ts";
@@ -58,7 +58,7 @@ export async function createLongTermBackup(
   const parts = await copyRoute(history, request);
   const snapshot = (await listHistoryConfigurations(store, history, version))
     .findLast((listed) => listed.version <= version);
-  const content = snapshot && await ifIntact(getMetadata<object>(store, snapshot.name));
+  const content = snapshot && await ifIntact(getConfiguration(store, snapshot));
   if (content) await putMetadata(store, configurationName(folder, snapshot.version), content);
   const parents = parts.slice(1).map(({ parent }) => parent).reverse();
   await putRestorePoint(store, folder, { name, version, ...parents.length > 0 && { parents } });

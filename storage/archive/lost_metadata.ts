@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { configurationsIn } from "./configuration_objects.ts";
+import { configurationsIn, supersededConfigurations } from "./configuration_objects.ts";
 import { timelineOfObject } from "./damage_notices.ts";
 import { segmentsOfHistory } from "./history.ts";
 import type { ArchiveListing } from "./inventory.ts";
@@ -71,6 +71,6 @@ export function isNeeded(
   if (snapshot === undefined) return true;
   const start = restorableSpansOf(segmentsOfHistory(history, segments)).at(0)?.from ?? 0;
   const others = [...names].filter((other) => other.startsWith(`${folder}config/`));
-  return !configurationsIn(others.map((name) => ({ name, sizeBytes: 0 })))
-    .some(({ version }) => snapshot.version < version && version <= start);
+  const snapshots = configurationsIn([name, ...others].map((name) => ({ name, sizeBytes: 0 })));
+  return !supersededConfigurations(snapshots, start).some((one) => one.name === name);
 }

@@ -8,15 +8,14 @@
  */
 import {
   abortMarkerName,
-  configurationName,
   listRevocations,
   type ObjectStore,
-  putMetadata,
   putRevocation,
   timelineOf,
 } from "../../../storage/mod.ts";
 import { type Configuration, emptyAccess, type MetaState } from "../../../sharding/backup/mod.ts";
 import { archivedSettings } from "../policy/inheritance.ts";
+import { archivedChanges, type Snapshot, SnapshotWriter } from "./snapshot_writer.ts";
 
 type ObservedState =
   & Pick<Configuration, "backupPolicy">
@@ -32,9 +31,10 @@ const revocationCountMax = 32;
 
 /** The configuration changes that one archiver has seen. */
 export class ConfigurationLog {
-  #queue: { readonly version: number; readonly configuration: Configuration }[] = [];
+  readonly #writer = new SnapshotWriter();
+  #queue: Snapshot[] = [];
   #observed: ObservedState | undefined;
-  /** The last queued snapshot as JSON, to detect changes. */
+  /** The last queued snapshot without its tokens as JSON, to detect changes. */
   #text = "";
   #version = 0;
   /** The IDs of revoked tokens that have yet to be written, and of those that the archive already has. */
@@ -57,18 +57,20 @@ export class ConfigurationLog {
     this.#observed = state;
     if (isSame) return;
     const { settings, access: { quotas, tokens, revokedIds = [] } = emptyAccess } = state;
-    for (const id of revokedIds) this.#unwrittenIds.add(id);
+    if (revokedIds !== before?.access?.revokedIds) {
+      for (const id of revokedIds) if (!this.#writtenIds?.has(id)) this.#unwrittenIds.add(id);
+    }
     const configuration = {
       settings: archivedSettings(settings),
       backupPolicy: state.backupPolicy,
       quotas,
-      tokens: tokens.all.map(({ usedAtMicros: _, ...token }) => token),
       features: archivedFeatures,
       ...state.namingKey !== undefined && { namingKey: state.namingKey },
       ...state.retiredTokens && { retiredTokens: state.retiredTokens },
     };
     const text = JSON.stringify(configuration);
-    if (text === this.#text) return;
+    const earlierTokens = (before?.access ?? emptyAccess).tokens;
+    if (text === this.#text && archivedChanges(tokens, earlierTokens).length === 0) return;
     const isSameInterval =
       Math.floor(version / intervalMicros) === Math.floor(this.#version / intervalMicros);
     // The new snapshot may replace the last, but never the first, which may be the only one before a backup.
@@ -76,11 +78,12 @@ export class ConfigurationLog {
     if ((isSameInterval && count > 1) || count === queuedCountMax) this.#queue.pop();
     this.#text = text;
     this.#version = Math.max(version, this.#version + 1);
-    this.#queue.push({ version: this.#version, configuration });
+    this.#queue.push({ version: this.#version, configuration, tokens });
   }
 
   /** Has the next `observe` queue a snapshot in any case, unless one is queued already. */
   forget(): void {
+    this.#writer.forgetBase();
     if (this.#queue.length > 0) return;
     this.#observed = undefined;
     this.#text = "";
@@ -102,9 +105,9 @@ export class ConfigurationLog {
       await store.put(abortMarkerName(timeline, id), new Uint8Array(0));
       this.#markedId = id;
     }
-    for (const { version, configuration } of [...this.#queue]) {
-      if (version <= from || version > to) continue;
-      await putMetadata(store, configurationName(folder, version), configuration);
+    for (const snapshot of [...this.#queue]) {
+      if (snapshot.version <= from || snapshot.version > to) continue;
+      await this.#writer.write(store, folder, snapshot);
     }
   }
 

@@ -11,6 +11,7 @@ import { ignore } from "../../../storage/env/mod.ts";
 import {
   type ArchiveListing,
   asCorruption,
+  configurationsIn,
   covers,
   type DeletionNotice,
   discardMarkerName,
@@ -288,7 +289,10 @@ export class RecoveryWindow {
     const damaged = this.damaged.all.map(({ name }) => name);
     const newest = [...names, ...damaged]
       .filter((name) => name.startsWith(`${this.#context.folder}config/`)).sort().at(-1);
-    if (newest !== undefined && damaged.includes(newest)) this.#context.renewConfiguration?.();
+    const [{ baseName = newest } = {}] = configurationsIn([{ name: newest ?? "", sizeBytes: 0 }]);
+    if (damaged.some((name) => name === newest || name === baseName)) {
+      this.#context.renewConfiguration?.();
+    }
   }
 
   /** Returns the gaps that no discarded backlog explains. An ancestor's archiver has marked its own. */

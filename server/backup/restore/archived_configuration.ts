@@ -7,7 +7,7 @@
  * @module
  */
 import {
-  getMetadata,
+  getConfiguration,
   ifIntact,
   listConfigurations,
   type ListedConfiguration,
@@ -78,9 +78,8 @@ export async function readConfiguration(
   const snapshots = await snapshotsOf(request);
   const target = snapshots.findLast(({ version }) => version <= to);
   const last = snapshots.at(-1);
-  for (const name of cache.keys()) {
-    if (name !== target?.name && name !== last?.name) cache.delete(name);
-  }
+  const needed = [target, last].flatMap((one) => [one?.name, one?.baseName]);
+  for (const name of cache.keys()) if (!needed.includes(name)) cache.delete(name);
   const atTarget = target && await readSnapshot(store, target, cache);
   const newest = last && await readSnapshot(store, last, cache);
   const { tokens, hasEnded, omissions } = await chooseTokens(request, { atTarget, newest, last });
@@ -184,16 +183,19 @@ async function snapshotsOf(
 
 async function readSnapshot(
   store: ObjectStore,
-  { name }: ListedConfiguration,
+  snapshot: ListedConfiguration,
   cache: Map<string, Configuration>,
 ): Promise<Configuration | undefined> {
-  const found = cache.get(name) ?? await ifIntact(getMetadata<Configuration>(store, name));
+  const found = await ifIntact(getConfiguration(store, snapshot, cache)) as
+    | Configuration
+    | undefined;
   // An object without a checksum is accepted as it is, so its shape is checked here.
   const isValid = typeof found?.settings?.autoReplaceAfterMs === "number" &&
     Array.isArray(found.quotas) && Array.isArray(found.tokens) &&
     found.quotas.every((quota) => typeof quota?.prefix === "string") &&
     found.tokens.every((token) => Array.isArray(token?.rights) && Array.isArray(token.makers));
-  if (!isValid) return undefined;
-  cache.set(name, found);
-  return found;
+  if (isValid) return found;
+  // The archiver may repair either.
+  for (const name of [snapshot.name, snapshot.baseName ?? ""]) cache.delete(name);
+  return undefined;
 }

@@ -13,6 +13,8 @@ import { ArchiveError } from "../../../storage/mod.ts";
 import {
   clusterVersion,
   type Configuration,
+  emptyAccess,
+  type MadeToken,
   mergedRetirements,
   type MetaCommand,
   nothingImported,
@@ -165,9 +167,20 @@ export class ConfigurationImport {
     const isSame = removedIds.length + changed.length + (limits?.length ?? 0) === 0 &&
       JSON.stringify([settings, quotas]) === JSON.stringify([imported.settings, imported.quotas]);
     if (isSame) return;
-    const batches = batchesOf(changed, batchLengthMax + 1, (token) => JSON.stringify(token).length);
-    for (const tokens of changed.length === 0 ? [[]] : batches) {
-      const configuration = { version, tokenVersion, settings, quotas, tokens, removedIds, limits };
+    // Removals come first, because a new token may have the name of a removed one.
+    const parts: { removedId?: string; token?: MadeToken; limit?: TokenLimit }[] = [
+      ...removedIds.map((removedId) => ({ removedId })),
+      ...changed.map((token) => ({ token })),
+      ...(limits ?? []).map((limit) => ({ limit })),
+    ];
+    const batches = batchesOf(parts, batchLengthMax + 1, (part) => JSON.stringify(part).length);
+    for (const batch of parts.length === 0 ? [[]] : batches) {
+      const configuration = {
+        ...{ version, tokenVersion, settings, quotas },
+        tokens: batch.flatMap(({ token }) => token ?? []),
+        removedIds: batch.flatMap(({ removedId }) => removedId ?? []),
+        limits: limits && batch.flatMap(({ limit }) => limit ?? []),
+      };
       await this.#commit({ kind: "import", configuration });
     }
   }
@@ -176,14 +189,11 @@ export class ConfigurationImport {
   #newerLimits({ tokens }: ArchivedConfiguration): TokenLimit[] | undefined {
     const { config } = this.#node;
     if (clusterVersion(config) < 20) return undefined;
-    const ownTimes = new Map(
-      config.machine.state.access?.tokens.all.map((
-        { id, limitedAtMicros = 0 },
-      ) => [id, limitedAtMicros]),
-    );
-    return tokens.filter(({ id, limitedAtMicros = 0 }) =>
-      limitedAtMicros > (ownTimes.get(id) ?? Infinity)
-    )
+    const { tokens: own } = config.machine.state.access ?? emptyAccess;
+    return tokens.filter(({ id, limitedAtMicros }) => {
+      const known = limitedAtMicros === undefined ? undefined : own.get(id);
+      return known !== undefined && (limitedAtMicros ?? 0) > (known.limitedAtMicros ?? 0);
+    })
       .map(({ id, requestsPerSecond, limitedAtMicros }) => ({
         id,
         requestsPerSecond,

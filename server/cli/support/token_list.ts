@@ -20,7 +20,7 @@ interface ListOptions {
 
 /** Returns the tokens of all pages. */
 export async function listTokens(
-  client: ServerCalls,
+  client: Pick<ServerCalls, "json">,
   { withEnded, only, accepted }: ListOptions = {},
 ): Promise<Tokens> {
   const read = (query: Record<string, string | undefined>): Promise<Partial<Tokens>> =>

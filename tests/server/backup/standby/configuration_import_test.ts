@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { namingKeyOf } from "../../../../server/requests/access/token_ids.ts";
 import { restoredMetaState } from "../../../../sharding/cluster/state/meta_state.ts";
 import {
@@ -6,8 +6,10 @@ import {
   readConfiguration,
 } from "../../../../server/backup/restore/archived_configuration.ts";
 import type { AccessChange } from "../../../../sharding/cluster/state/access_state.ts";
-import { timelineNames, versionMax } from "../../../../storage/mod.ts";
+import type { MadeToken } from "../../../../sharding/cluster/state/made_token.ts";
+import { configurationsIn, timelineNames, versionMax } from "../../../../storage/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
+import { tenantToken, tenantTokens } from "../../../support/tenant_tokens.ts";
 import { MemoryHub } from "../../../consensus/memory_transport.ts";
 import { foundersOf, SimMember } from "../../../sharding/cluster/sim_members.ts";
 import { ArchivedCluster, target } from "../archive_fixture.ts";
@@ -294,4 +296,30 @@ Deno.test("a standby and a restore take the latest rate limit of a token", async
   done(await restored.scheduler.until(standbyOf(restored).follow(request, restored.soon)));
   await report(restored);
   deepEqual(limitsOf(restored), [undefined, 6, 7]);
+});
+
+Deno.test("a standby follows more than 1,000 tokens through their creation and revocation", async () => {
+  await using primary = await openPrimary();
+  const standby = await openOther(primary, { delayMs: 0 });
+  const ownTokens = () => primary.member().node.cluster.access.tokens;
+  const followed = (): Promise<unknown> =>
+    primary.until(() => standby.node.cluster.access.tokens.size === ownTokens().size, 120_000);
+  const makers = [tokenOf("a").id, "root"];
+  const create = (token: MadeToken): AccessChange => ({ step: "create", token });
+  await change(primary, ...tenantTokens(1_200).map((token) => create({ ...token, makers })));
+  await followed();
+  await change(primary, revoke("b"), create(tenantToken(1_200)), create(tenantToken(1_201)));
+  await followed();
+  deepEqual(digestsOf(standby.node.cluster.access), digestsOf({ tokens: ownTokens() }));
+  const snapshots = configurationsIn(await primary.store.list(""));
+  ok(snapshots.some(({ baseName }) => baseName !== undefined));
+  await change(primary, { step: "revoke", id: tokenOf("a").id, withMade: true });
+  await followed();
+  primary.kill("a");
+  equal(await promote(standby), neverArchived);
+  deepEqual(standby.node.cluster.access.tokens.all.map(({ name }) => name), [
+    "c",
+    "t1200",
+    "t1201",
+  ]);
 });
