@@ -29,7 +29,7 @@ export async function listTokens(
   let { tokens = [], ended, next } = await read({ ended: withEnded ? "true" : undefined });
   if (next !== undefined && only !== undefined) ({ tokens = [], next } = await read({ only }));
   while (next !== undefined) {
-    const page = await read({ after: String(next) });
+    const page = await read({ after: next });
     tokens = tokens.concat(page.tokens ?? []);
     next = page.next;
   }

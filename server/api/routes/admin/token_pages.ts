@@ -7,7 +7,7 @@
  * @module
  */
 import type { MadeToken, TokenTable } from "../../../node/mod.ts";
-import { integerText, repeatedText, type ValuesOf } from "../../../formats/fields.ts";
+import { integerText, repeatedText, textField, type ValuesOf } from "../../../formats/fields.ts";
 import type { Rights } from "../../../requests/access/rights.ts";
 
 /** Also the default, because clients of release 0.6.0 expect that many tokens in one response. */
@@ -16,7 +16,10 @@ export const pageLengthMax = 1_000;
 /** The query parameters that select a page. */
 export const pageFields = {
   limit: integerText(1, pageLengthMax),
-  after: integerText(0, Number.MAX_SAFE_INTEGER),
+  after: textField(
+    "the `next` of a page",
+    (given) => /^\d{1,16}$/.test(given) ? +given : undefined,
+  ),
   only: repeatedText("token IDs or names", 100),
 };
 
@@ -36,10 +39,10 @@ export function candidatesOf(
 export function pageOf(
   tokens: readonly MadeToken[],
   { limit = pageLengthMax, after = -1 }: ValuesOf<typeof pageFields>,
-): { readonly tokens: readonly MadeToken[]; readonly next?: number } {
+): { readonly tokens: readonly MadeToken[]; readonly next?: string } {
   const rest = tokens.filter(({ createdAtMicros }) => createdAtMicros > after)
     .sort((left, right) => left.createdAtMicros - right.createdAtMicros);
   const next = rest.at(limit - 1)?.createdAtMicros ?? Infinity;
   const end = rest.findIndex(({ createdAtMicros }) => createdAtMicros > next);
-  return end < 0 ? { tokens: rest } : { tokens: rest.slice(0, end), next };
+  return end < 0 ? { tokens: rest } : { tokens: rest.slice(0, end), next: String(next) };
 }

@@ -133,7 +133,7 @@ const problems = [...writeProblems, "refused"] as const;
 
 export const tokensSchema = objectSchema("Tokens", {
   tokens: listSchema(tokenSchema),
-  "next?": described("integer", "The `after` of the next page; absent on the last one"),
+  "next?": described("string", "The `after` of the next page; absent on the last one"),
   "ended?": listSchema(objectSchema("EndedToken", {
     id: "string",
     name: "string",

@@ -41,12 +41,16 @@ async function openPrimary(): Promise<ArchivedCluster> {
 /** Starts another cluster; with `delayMs` as a standby. */
 async function openOther(
   { world, store }: ArchivedCluster,
-  { delayMs, hasRootToken = true }: { delayMs?: number; hasRootToken?: boolean },
+  { delayMs, hasRootToken = true, ...sizes }: {
+    delayMs?: number;
+    hasRootToken?: boolean;
+    segmentSizeBytes?: number;
+  },
 ): Promise<SimMember> {
   const name = `s${world.startCount}`;
   const follow = delayMs === undefined ? undefined : { url: target, delayMs };
   const standby = { openArchive: () => Promise.resolve({ store }), follow, hasRootToken };
-  const given = { founders: foundersOf([name]), standby };
+  const given = { founders: foundersOf([name]), standby, ...sizes };
   return await world.scheduler.until(SimMember.open(world, name, undefined, given));
 }
 
@@ -300,7 +304,7 @@ Deno.test("a standby and a restore take the latest rate limit of a token", async
 
 Deno.test("a standby follows more than 1,000 tokens through their creation and revocation", async () => {
   await using primary = await openPrimary();
-  const standby = await openOther(primary, { delayMs: 0 });
+  const standby = await openOther(primary, { delayMs: 0, segmentSizeBytes: 1 << 20 });
   const ownTokens = () => primary.member().node.cluster.access.tokens;
   const followed = (): Promise<unknown> =>
     primary.until(() => standby.node.cluster.access.tokens.size === ownTokens().size, 120_000);

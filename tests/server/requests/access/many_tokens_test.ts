@@ -50,7 +50,7 @@ Deno.test("the token list is paged, and a page continues after its last token is
   const tokens = tenantTokens(2_100)
     .map((token, at) => ({ ...token, createdAtMicros: Math.floor(at / 3) }));
   const h = await serving(tokens);
-  const list = async (secret: string, query: string): Promise<[string[], number | undefined]> => {
+  const list = async (secret: string, query: string): Promise<[string[], string | undefined]> => {
     const { tokens, next } = await (await h.get(secret, `/v1/admin/tokens?${query}`)).json();
     return [tokens.map(({ name }: MadeToken) => name), next];
   };
@@ -60,7 +60,7 @@ Deno.test("the token list is paged, and a page continues after its last token is
   const [second, last] = await list("root", `after=${next}`);
   const [third, end] = await list("root", `after=${last}`);
   deepEqual([[...first, ...second, ...third], end], [tokens.map(({ name }) => name), undefined]);
-  deepEqual(await list("root", "limit=3"), [["t0", "t1", "t2"], 0]);
+  deepEqual(await list("root", "limit=3"), [["t0", "t1", "t2"], "0"]);
   const only = `only=t5&only=${tokens[2_000].id}&only=unknown`;
   deepEqual(await list("root", only), [["t5", "t2000"], undefined]);
   for (const query of ["", "limit=1", only]) {

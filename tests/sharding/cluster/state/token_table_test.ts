@@ -12,7 +12,7 @@ import { tenantToken, tenantTokens } from "../../../support/tenant_tokens.ts";
 
 function applied(state: AccessState, change: AccessChange, protocol = 20): AccessState {
   const next = withAccess(state, change, 1, [], protocol);
-  ok(!("code" in next), JSON.stringify(next));
+  ok(!("code" in next), "code" in next ? next.reason : "");
   return next;
 }
 
