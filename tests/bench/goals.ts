@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { etcdGrpc, oneShard, plainPuts, smallBacklog } from "./samples.ts";
+import { etcdGrpc, oneShard, plainPuts, smallBacklog, tenTenants } from "./samples.ts";
 
 /** A goal for one metric. */
 export interface Goal {
@@ -39,6 +39,14 @@ export const goals: readonly Goal[] = [
       atLeast(`${name}, 4 shards by 1`, `queue, ${shape} handlers: 4 shards by 1`, undefined, 1),
     ];
   }),
+  ...["gets", "puts", "first sorted page"].map((what) => ({
+    ...atLeast(`a tenant's ${what}`, `tenants, ${what} of one tenant: rate`, tenTenants, 0.8),
+    required: 0.8,
+  })),
+  {
+    ...atMost("time to add a tenant", "tenants, adding the last: time", tenTenants, 2),
+    required: 2,
+  },
   ...["sum", "grouped total", "filtered total"].map((what) => ({
     ...atMost(`CPU time of a ${what}`, `${what} over all places: CPU`, "PostgreSQL", 1.5),
     required: 3,

@@ -1,6 +1,6 @@
 /**
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
- * [--cases PATTERN] [--before FOLDER]... [--size 10GB] [--seed N] [--interfaces NAMES]`.
+ * [--cases PATTERN] [--before FOLDER]... [--size 10GB] [--seed N] [--interfaces NAMES] [--tenants N]`.
  *
  * `--only` takes names from `parts`, separated by commas.
  *
@@ -43,6 +43,7 @@ import { runShardsPart } from "./shards_part.ts";
 import { runStartupPart } from "./startup_part.ts";
 import { runSwitchoverPart } from "./switchover_part.ts";
 import { runTailPart } from "./tail_part.ts";
+import { runTenantsPart } from "./tenants/tenants_part.ts";
 import { runTotalsPart } from "./totals_part.ts";
 import { runYcsbPart } from "./ycsb_part.ts";
 
@@ -74,6 +75,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     rebuild: runRebuildPart,
     import: runImportPart,
     startup: runStartupPart,
+    tenants: runTenantsPart,
     growth: runGrowthPart,
   };
 
@@ -117,6 +119,7 @@ function readArguments() {
       size: { type: "string" },
       seed: { type: "string", default: `${seedFromHost() % 1_000_000}` },
       interfaces: { type: "string" },
+      tenants: { type: "string" },
     },
   });
   const chosen = values.only.split(",");
@@ -143,8 +146,13 @@ function readArguments() {
   if (!dataSizeBytes) {
     throw new Error(`Cannot use --size ${values.size}: expected a size such as 10GB`);
   }
+  const tenantCount = Number(values.tenants ?? (values.quick ? 2_000 : 10_000));
+  if (!Number.isInteger(tenantCount) || tenantCount < 10) {
+    throw new Error(`Cannot use --tenants ${values.tenants}: expected an integer of at least 10`);
+  }
   return {
     dataSizeBytes,
+    tenantCount,
     isQuick: values.quick,
     chosen,
     casePattern: values.cases === undefined ? undefined : new RegExp(values.cases),
@@ -167,6 +175,7 @@ function settingsOf(given: ReturnType<typeof readArguments>): RunSettings {
     sourceDirectories,
     dataSizeBytes,
     seed: given.seed,
+    tenantCount: given.tenantCount,
     interfaceNames: given.interfaceNames,
     loadMs: isQuick ? 2_000 : 6_000,
     warmUpMs: isQuick ? 1_000 : 2_000,

@@ -19,6 +19,9 @@ export const shardedBacklog = "small backlog, 4 shards";
 /** Ours, replacing the whole document. */
 export const plainPuts = "plain puts";
 
+/** A cluster with ten tenants, beside one with many. */
+export const tenTenants = "ten tenants";
+
 /** One figure of one repetition. */
 export interface Sample {
   /** The measured figure, such as `puts/s, 64 connections`. */
@@ -83,6 +86,8 @@ export interface RunSettings {
   readonly loadedKeyCount: number;
   /** Size of the data set, for the parts that follow `--size`. */
   readonly dataSizeBytes: number;
+  /** Tenants in the larger cluster. */
+  readonly tenantCount: number;
   /** Jobs in the large backlog of a queue. */
   readonly manyKeyCount: number;
   /** Size of the largest file that is imported. */

@@ -70,7 +70,11 @@ export async function connectEtcd(options: ClientOptions): Promise<Send> {
   return (kind, keyNumber) => connection.send(kind, keyNumber);
 }
 
-async function connect({ port, ca }: ClientOptions, protocol: string): Promise<Deno.Conn> {
+/** Opens a TLS connection for an ALPN protocol. */
+export async function connect(
+  { port, ca }: Pick<ClientOptions, "port" | "ca">,
+  protocol: string,
+): Promise<Deno.Conn> {
   const hostname = "127.0.0.1";
   const socket = await Deno.connect({ hostname, port });
   socket.setNoDelay(true);
