@@ -10,7 +10,7 @@ import { withNode } from "../../cli/harness.ts";
 async function serving(tokens: readonly MadeToken[]) {
   const h = harness({ tokens: [{ name: "root", token: "root" }] });
   const change = async (change: AccessChange): Promise<void> =>
-    ok((await h.cluster.run({ kind: "access", change }, { deadlineMs: Infinity })).isDone);
+    ok((await h.cluster.run({ kind: "access", change })).isDone);
   h.cluster.access = { ...h.cluster.access, tokens: TokenTable.of(tokens) };
   await change({ step: "use", ids: [], atMicros: 0 });
   const get = (secret: string, path: string): Promise<Response> =>
