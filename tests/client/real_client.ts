@@ -12,6 +12,7 @@ import { patient } from "./stand_ins.ts";
 export function withClient(
   use: (db: Client) => Promise<void>,
   onWarning: (warning: Warning) => void = () => {},
+  { bigint = false }: { readonly bigint?: boolean } = {},
 ): Promise<void> {
   return withApp(new MemoryDisk(), async (app) => {
     const fetch: typeof globalThis.fetch = async (url, init) =>
@@ -21,6 +22,7 @@ export function withClient(
       fetch,
       routing: false,
       onWarning,
+      bigint,
     });
     await use(db);
   }, 2);

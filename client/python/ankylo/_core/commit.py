@@ -18,6 +18,7 @@ from .delivery import Delivery, Job
 from .errors import AnkyloError, GoneError, InvalidError, UnavailableError
 from .failures import kind_of, traits_of
 from .queues import JobState
+from .text_fields import Scope, Use
 from .values import Codec, Condition
 from .wire import Json, duration_text, filled, flag, present, text
 
@@ -52,6 +53,12 @@ def set_mutation(
     lease_id = None if lease is None else filled(getattr(lease, "id", lease), "lease")
     options = present(ttl=duration_text(ttl), keepTtl=flag(keep_ttl, "keep_ttl"), lease=lease_id)
     return {"op": "set", "key": text(key), **value, **options}
+
+
+def _names_in(pointer: object) -> list[str]:
+    """Return the names in a JSON Pointer, without the `-` that stands for the end of an array."""
+    names = str(pointer).split("/")[1:]
+    return [name.replace("~1", "/").replace("~0", "~") for name in names if name != "-"]
 
 
 class Commit:
@@ -133,11 +140,16 @@ class Writes:
 
     def check_value(self: Self, key: str, where: Sequence[Condition]) -> Self:
         """Require that a key exists, and that its value meets all conditions."""
-        if not (conditions := self._codec.conditions(where)):
+        uses: list[tuple[Use, str]] = []
+        if not (conditions := self._codec.conditions(where, uses)):
             raise InvalidError(
                 "Invalid where: it is empty. Pass a condition, or use check_exists()"
             )
-        return self._check(key=text(key), where=conditions)
+        scope = Scope(text(key), end=key + "\0")
+        for use, name in uses:
+            if refusal := self._codec.text_fields.refusal(use, name, scope):
+                raise refusal
+        return self._check(key=key, where=conditions)
 
     def fence(self: Self, held: Held) -> Self:
         """Require that a lock or a lease is still held. Otherwise the commit raises GoneError."""
@@ -160,7 +172,7 @@ class Writes:
     ) -> Self:
         """Store a string, bytes or a JSON value. A failed condition raises ConflictError."""
         mutation = set_mutation(
-            key, self._codec.field(value), ttl=ttl, keep_ttl=keep_ttl, lease=lease
+            key, self._codec.field(value, text(key)), ttl=ttl, keep_ttl=keep_ttl, lease=lease
         )
         if flag(if_absent, "if_absent"):
             if if_version is not ...:
@@ -179,7 +191,7 @@ class Writes:
     ) -> Self:
         """Change fields of a document, which must exist unless `upsert`. None removes a field."""
         options = present(upsert=flag(upsert, "upsert"), ttl=duration_text(ttl))
-        fields = self._codec.field(changes) | options
+        fields = self._codec.field(changes, text(key)) | options
         if not isinstance(fields.get("value"), dict):
             raise InvalidError("Invalid changes: expected a dictionary. Use set() or patch()")
         return self._if_version(key, if_version)._mutate(op="merge", key=text(key), **fields)
@@ -194,6 +206,9 @@ class Writes:
     ) -> Self:
         """Apply a JSON Patch (RFC 6902) to a document."""
         fields = self._codec.field(operations) | present(ttl=duration_text(ttl))
+        for one in operations if isinstance(operations, list | tuple) else ():
+            if isinstance(one, Mapping) and one.get("op") != "test":
+                self._codec.note_types(text(key), one.get("value"), _names_in(one.get("path")))
         return self._if_version(key, if_version)._mutate(op="patch", key=text(key), **fields)
 
     def delete(self: Self, key: str) -> Self:

@@ -1,16 +1,12 @@
 """Creates, lists and drops secondary indexes."""
 
-import re
 from dataclasses import dataclass
 
 from .call import Request, send
 from .connection import Connection
 from .errors import ConflictError, NotUniqueError
 from .raw import send_raw
-from .wire import Fields, Json, fields_text, flag, name_of, path_of, text
-
-# A quoted name may contain commas.
-_FIELD = re.compile(r'(?:"(?:\\.|[^"\\])*"|[^,"])+')
+from .wire import Fields, Json, fields_text, flag, name_of, path_of, split_fields, text
 
 
 @dataclass(frozen=True)
@@ -37,7 +33,7 @@ async def create_index(
     body, wait = {"unique": flag(unique, "unique")}, flag(wait, "wait")
     created = await send_raw(connection, "PUT", _path(prefix, fields), body=body)
     # The server has its own spelling of the fields.
-    name = (prefix, _FIELD.findall(created.get("parameters", created)["fields"]))
+    name = (prefix, split_fields(created.get("parameters", created)["fields"]))
     pause = 0.01
     while True:
         listed = await list_indexes(connection)
@@ -63,6 +59,6 @@ def _path(prefix: str, fields: Fields) -> str:
 
 
 def _index_of(found: Json) -> Index:
-    fields = _FIELD.findall(found["fields"])
+    fields = split_fields(found["fields"])
     duplicates = [name_of(one) for one in found.get("holders") or ()]
     return Index(name_of(found, "prefix"), fields, found["unique"], found["state"], duplicates)

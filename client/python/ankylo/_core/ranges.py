@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from .call import Limits, Request, send
 from .connection import Connection
 from .errors import InvalidError
+from .text_fields import Scope, Use
 from .values import Codec, Condition, Entry, Position
-from .wire import Json, Moment, filled, flag, moment_text, path_of, present, text
+from .wire import Json, Moment, filled, flag, moment_text, path_of, present, split_fields, text
 
 _DELETE_COUNT_MAX = 10_000
 
@@ -50,24 +51,49 @@ class Query:
             name: (filled if name == "end" else text)(one, name) for name, one in bounds.items()
         }
 
-    def parameters(self) -> Json:
-        where = self._connection.codec.conditions(self.where)
+    async def parameters(self, limits: Limits | None = None) -> Json:
+        uses: list[tuple[Use, str]] = []
+        where = self._connection.codec.conditions(self.where, uses)
         order = None if self.order is None else filled(self.order, "order")
         reverse, at = flag(self.reverse, "reverse"), moment_text(self.at)
         after = None if self.after is None else self._connection.codec.position(self.after)
+        for use, name in uses:
+            await self._require(use, name, limits)
+        await self.require_order(order or "", limits)
         return self.bounds() | present(
             where=where, order=order, reverse=reverse, at=at, after=after
         )
 
+    async def require_order(self, fields: str, limits: Limits | None = None) -> None:
+        for name in split_fields(fields):
+            await self._require("order", name.removeprefix("-"), limits)
+
+    async def _require(self, use: Use, name: str, limits: Limits | None) -> None:
+        """Refuse a use that a field's text has lost, unless the range no longer has such text."""
+        known, scope = self._connection.codec.text_fields, Scope(**self.bounds())
+        if not (refusal := known.refusal(use, name, scope)):
+            return
+        query = self.bounds() | {"where": f'{name}>=""', "at": moment_text(self.at)}
+        request = Request("GET", path_of("kv", **query, keys_only=True, limit=1), "entries")
+        try:
+            found = await send(self._connection, request, limits)
+        except InvalidError as error:
+            raise refusal from error
+        if found["entries"] or found["cursor"]:
+            raise refusal
+        if self.at is None:
+            known.forget(name, scope)
+
     async def page(self, cursor: str | None) -> Page:
         """A cursor may come from a user, so the server compares it with the range."""
         position = None if cursor is None else filled(cursor, "cursor")
-        return await self._read({**self.parameters(), "limit": self.limit, "cursor": position})
+        query = await self.parameters()
+        return await self._read({**query, "limit": self.limit, "cursor": position})
 
     async def run(
         self, limits: Limits | None = None, codec: Codec | None = None
     ) -> AsyncGenerator[Entry, None]:
-        left, query = math.inf if self.limit is None else self.limit, self.parameters()
+        left, query = math.inf if self.limit is None else self.limit, await self.parameters(limits)
         size = 100
         while left != 0:
             query["limit"] = min(left, size)
@@ -88,6 +114,11 @@ class Query:
         request = Request("GET", path_of("kv", **query), "entries")
         page, codec = await send(self._connection, request, limits), codec or self._connection.codec
         entries = [codec.entry(found) for found in page["entries"]]
+        if self.order and codec.decode:
+            # Text sorts after numbers, so a page with both has some at one of its ends.
+            for entry in entries[:1] + entries[-1:]:
+                codec.note_types(entry.key, entry.value)
+            await self.require_order(self.order, limits)
         return Page(entries, page["cursor"], page["versionstamp"], page.get("after"))
 
 

@@ -1,11 +1,12 @@
 """Counts, totals and groups of a range."""
 
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from typing import Any
 
 from .call import Limits, Request, send
 from .connection import Connection
-from .errors import AnkyloError
+from .errors import AnkyloError, InvalidError
 from .ranges import Query
 from .wire import Fields, Json, fields_text, path_of
 
@@ -29,7 +30,7 @@ async def count_of(connection: Connection, query: Query) -> int:
     def is_late(error: AnkyloError) -> bool:
         return not query.where and error.problem.get("code") == "deadline_exceeded"
 
-    parameters, count = query.parameters(), 0
+    parameters, count = await query.parameters(), 0
     request = Request("GET", path_of("kv", **parameters, count_only=True), "count")
     limits = Limits(connection.deadline(), gives_up=is_late)
     try:
@@ -47,23 +48,50 @@ async def count_of(connection: Connection, query: Query) -> int:
 
 
 async def totals_of(connection: Connection, query: Query, **totals: Fields) -> Totals:
-    path = path_of("kv", **_parameters(query, totals), count_only=True)
-    return _totals(await send(connection, Request("GET", path, "count")), None)
+    path = path_of("kv", **await _parameters(query, totals), count_only=True)
+    found = _totals(await send(connection, Request("GET", path, "count")), None)
+    await _require_no_text(connection, query, [found])
+    return found
 
 
 async def groups_of(
     connection: Connection, query: Query, by: Fields, **totals: Fields
 ) -> list[Totals]:
-    path = path_of("kv", **_parameters(query, totals), group=fields_text(by))
+    path = path_of("kv", **await _parameters(query, totals), group=fields_text(by))
+    await query.require_order(fields_text(by))
     groups = (await send(connection, Request("GET", path, "groups")))["groups"]
     # The server returns the value of a single field as it is.
     is_wrapped = not isinstance(by, str) and len(by) == 1
-    return [_totals(one, [one["value"]] if is_wrapped else one["value"]) for one in groups]
+    found = [_totals(one, [one["value"]] if is_wrapped else one["value"]) for one in groups]
+    await _require_no_text(connection, query, found)
+    return found
 
 
-def _parameters(query: Query, totals: dict[str, Fields]) -> Json:
+async def _require_no_text(connection: Connection, query: Query, found: list[Totals]) -> None:
+    """If a field has no numbers, let `decode` show whether its text stands for another type."""
+    codec = connection.codec
+    if not (codec.encode and codec.decode):
+        return
+    fields = {
+        field
+        for one in found
+        for totals in (one.sum, one.avg, one.min, one.max)
+        for field, total in totals.items()
+        if one.count and (total is None or isinstance(total, str))
+    }
+    for field in fields:
+        sample = replace(query, where=[*query.where, (field, ">=", "")], limit=1)
+        # The further condition may exceed a limit of queries.
+        with suppress(InvalidError):
+            for entry in (await sample.page(None)).entries:
+                codec.note_types(entry.key, entry.value)
+        await query.require_order(field)
+
+
+async def _parameters(query: Query, totals: dict[str, Fields]) -> Json:
     named = {kind: fields_text(one) for kind, one in totals.items() if one not in ((), [])}
-    return query.parameters() | named
+    await query.require_order(",".join(named.values()))
+    return await query.parameters() | named
 
 
 def _totals(found: Json, value: Any) -> Totals:

@@ -19,13 +19,19 @@ Moment = str | datetime
 """A version, or a time with a time zone."""
 
 _SURROGATE = re.compile("[\ud800-\udfff]")
+# A quoted name may contain commas.
+_FIELD = re.compile(r'(?:"(?:\\.|[^"\\])*"|[^,"])+')
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 def json_bytes(value: object) -> bytes:
+    # The replacement of an unpaired surrogate is its escape in JSON.
+    return json_text(value).encode(errors="backslashreplace")
+
+
+def json_text(value: object) -> str:
     try:
-        # The replacement of an unpaired surrogate is its escape in JSON.
-        return _ENCODER.encode(value).encode(errors="backslashreplace")
+        return _ENCODER.encode(value)
     except (TypeError, ValueError) as error:
         raise InvalidError(f"Cannot send the request: {error}") from error
 
@@ -120,3 +126,7 @@ def moment_text(moment: Moment | None) -> str | None:
 def fields_text(fields: Fields) -> str:
     names = fields if isinstance(fields, list | tuple) else [fields]
     return ",".join(filled(name, "field") for name in names or [None])
+
+
+def split_fields(fields: str) -> list[str]:
+    return _FIELD.findall(fields)

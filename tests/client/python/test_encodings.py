@@ -1,0 +1,143 @@
+"""A comparison, an order or a total has Python's result, or the call fails."""
+
+import os
+import subprocess
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+from enum import Enum
+from ipaddress import ip_address
+from pathlib import Path
+
+import ankylo
+from ankylo import InvalidError
+from node import FULL_PYTHON, IS_SWEEP, NodeTest, output_of
+
+
+@dataclass
+class Account:
+    balance: Decimal
+
+
+class Comparisons(NodeTest):
+    def test_every_type_and_nesting_agrees_with_python_or_fails(self):
+        seed, rounds = os.environ.get("ANKYLO_TEST_SEED", "1"), "40" if IS_SWEEP else "2"
+        command = [FULL_PYTHON, "-B", Path(__file__).with_name("comparisons.py"), seed, rounds]
+        env = {**os.environ, "PYTHONPATH": str(Path(ankylo.__file__).parents[1])}
+        done = subprocess.run(command, env=env, capture_output=True, text=True)
+        self.assertEqual(done.returncode, 0, f"Seed {seed}: {done.stderr}")
+
+    def test_decode_reveals_the_decimals_that_another_client_wrote(self):
+        def decode(_key, value):
+            return Account(Decimal(value["balance"]))
+
+        amounts = ("9.90", "100")
+        self.db.set_many({f"{self.prefix}{one}": {"balance": one} for one in amounts})
+        for call in (
+            lambda db: db.page(self.prefix, order="-balance", limit=1),
+            lambda db: db.transaction(lambda tx: tx.list(self.prefix, order="balance")),
+            lambda db: db.totals(self.prefix, sum="balance"),
+            lambda db: db.totals(self.prefix, max="balance"),
+            lambda db: db.group(self.prefix, "absent", avg="balance"),
+        ):
+            with self.assertRaisesRegex(InvalidError, "'-?balance', which is a Decimal"):
+                call(self.connect(encode=ankylo.to_json, decode=decode))
+
+    def test_other_fields_and_folders_and_text_are_still_compared(self):
+        db, rates = self.connect(encode=ankylo.to_json), Enum("Rate", {"LOW": Decimal("0.1")})
+        euros, cents = f"{self.key}/euros/", f"{self.key}/cents/"
+        db.set(f"{euros}a", {"n": Decimal("9.90"), "zip": "9", "a.b": Decimal(1), "r": rates.LOW})
+        db.set(f"{euros}z", {"n": Decimal(1), "zip": "1"})
+        db.set_many({f"{cents}a": {"n": 990}, f"{cents}b": Decimal(1), f"{cents}c": 1})
+        for query in (
+            {"prefix": cents, "order": "n", "where": [("n", ">", 0)]},
+            {"prefix": euros, "order": "zip,a.b,nocase(n)", "where": [("n", "=", "9.90")]},
+            {"prefix": euros, "where": [("r", "=", rates.LOW)]},
+        ):
+            self.assertEqual(len(db.page(**query).entries), 1)
+        db.atomic().check_value(f"{cents}c", [(".", ">", 0)]).commit()
+        for query in (
+            {"prefix": self.key, "order": "zip,-n"},
+            {"prefix": euros, "order": '"a.b"'},
+            {"prefix": cents, "order": "."},
+            {"start": f"{euros}a", "end": f"{euros}b", "where": [{"or": [("n", "!=", 0)]}]},
+        ):
+            self.assertRaises(InvalidError, db.page, **query)
+
+    def test_a_field_is_sorted_again_once_it_has_only_numbers(self):
+        db = self.connect(encode=ankylo.to_json)
+        db.set_many({f"{self.prefix}{one}": {"n": Decimal(one)} for one in ("9.90", "100")})
+        for entry in db.list(self.prefix):
+            self.assertRaises(InvalidError, db.totals, self.prefix, sum="n")
+            db.merge(
+                entry.key, {"n": int(Decimal(entry.value["n"]) * 100)}, if_version=entry.version
+            )
+        self.assertEqual([one.value["n"] for one in db.list(self.prefix, order="n")], [990, 10000])
+        db.atomic().check_value(f"{self.prefix}100", [("n", ">=", 10000)]).commit()
+
+    def test_a_model_keeps_its_sets_of_models_and_rejects_an_iterator(self):
+        program = """
+            import datetime as dt, typing, ankylo, pydantic
+
+            class Slot(pydantic.BaseModel, frozen=True):
+                at: dt.datetime
+
+            db, slot = connect(encode=ankylo.to_json), Slot(at="2030-01-02T01:00+01:00")
+            db.set("set of models", pydantic.RootModel[set[Slot]]({slot}))
+            try:
+                db.set("set of models", pydantic.RootModel[typing.Iterable[int]]([1]))
+            except ankylo.InvalidError:
+                print(db.get("set of models"))
+        """
+        expected = [{"at": "2030-01-02T00:00:00.000000+00:00"}]
+        self.assertEqual(output_of(program, python=FULL_PYTHON), str(expected))
+
+    def test_the_text_of_a_programs_own_function_is_checked_too(self):
+        db, address = self.connect(encode=str), ip_address("10.0.0.9")
+        noon = datetime(2030, 1, 2, 12, tzinfo=timezone.utc)
+        local = noon.astimezone(timezone(timedelta(hours=2)))
+        db.set(self.prefix, {"ip": address, "utc": noon, "local": local})
+        where = [("ip", "=", address), ("utc", "<=", noon)]
+        self.assertEqual(db.count(self.prefix, where=where), 1)
+        for condition in (("ip", "<", address), ("utc", "=", local), ("local", "=", noon)):
+            self.assertRaises(InvalidError, db.count, self.prefix, where=[condition])
+
+    def test_a_models_own_format_is_not_compared_with_another(self):
+        program = """
+            import datetime as dt, ankylo, pydantic
+
+            class Booking(pydantic.BaseModel):
+                at: dt.datetime = pydantic.Field(serialization_alias="time")
+                day: dt.date
+
+                @pydantic.field_serializer("at", "day")
+                def short(self, value):
+                    return value.isoformat()
+
+            db, at = connect(encode=ankylo.to_json), dt.datetime(2030, 1, 2, tzinfo=dt.timezone.utc)
+            db.set("own format/1", {"all": [Booking(at=at, day=at.date())]})
+            where = [("all.day", "=", at.date()), ("all.time", "=", at.isoformat())]
+            print(len(db.page("own format/", where=where, order="all.time").entries))
+            try:
+                db.count("own format/", where=[("all.time", "=", at)])
+            except ankylo.InvalidError:
+                print("refused")
+
+            # As release 0.6.0 stored it, and as the reference says to write it again.
+            class Old(pydantic.BaseModel):
+                at: dt.datetime
+
+            db.set("old format/1", {"at": "2030-01-02T01:00:00+01:00"})
+            for entry in db.list("old format/"):
+                old = Old.model_validate(entry.value)
+                db.set(entry.key, old, if_version=entry.version, keep_ttl=True)
+            print(db.count("old format/", where=[("at", "=", at)]))
+        """
+        self.assertEqual(output_of(program, python=FULL_PYTHON), "1\nrefused\n1")
+
+    def test_a_value_beyond_the_limits_of_its_encoding_is_rejected(self):
+        db = self.connect(encode=ankylo.to_json)
+        for value in (datetime.min.replace(tzinfo=timezone(timedelta(hours=1))), 10**5000):
+            self.assertRaises(InvalidError, db.set, self.key, [value])
+            self.assertRaises(InvalidError, db.count, self.key, where=[("n", "=", value)])
+            self.assertRaises(InvalidError, db.page, self.key, order="n", after=[value, "k"])
