@@ -3,12 +3,12 @@
 import itertools
 import textwrap
 
-from node import FULL_PYTHON, NodeTest, run_program
+from node import FULL_PYTHON, IS_SWEEP, NodeTest, run_program
 
 # A job runs until the program has seen the signal, a moment longer if "slow", or else "hangs".
 PRELUDE = """
 import asyncio, os, signal, sys, threading, time
-import ankylo.asyncio
+import ankylo.asyncio  # Two threads must not import it at once.
 ASYNCIO = ankylo.asyncio.__name__
 name, started, has_signal = os.environ["NAME"], [], threading.Event()
 
@@ -83,10 +83,10 @@ class Signals(NodeTest):
             os._exit(len(started))
         """
         cases = {"slow": (["quick"] + ["slow"] * 3, ["b"]), "hangs": (["hangs"] * 4, ["a", "b"])}
-        for runtime, (kind, (jobs, ids)) in itertools.product(
-            ("threads", "asyncio"), cases.items()
-        ):
-            with self.subTest(case := f"{runtime} {kind}"):
+        more = ["threads hangs", "asyncio slow"] if IS_SWEEP else []
+        for case in ["threads slow", "asyncio hangs", *more]:
+            with self.subTest(case):
+                jobs, ids = cases[case.split()[1]]
                 done, left = self.play(program, jobs, CASE=case)
                 self.assertEqual(done.stdout + done.stderr, "own handler\nTrue\n", done.stderr)
                 self.assertEqual((done.returncode, left), (4, [ids] * 4))
@@ -149,7 +149,7 @@ class Signals(NodeTest):
             uvicorn.run(app, host="127.0.0.1", port=0, lifespan="on", log_level="warning")
         """
         # Once it has shut down, uvicorn sends the signal again, and catches only Ctrl-C.
-        for case, status in {"SIGTERM": -15, "SIGINT": 0}.items():
+        for case, status in [("SIGTERM", -15), ("SIGINT", 0)][: 2 if IS_SWEEP else 1]:
             done, left = self.play(program, ["quick", "slow"], CASE=case, python=FULL_PYTHON)
             self.assertEqual((done.stdout, done.stderr), ("lifespan.shutdown\n", ""))
             self.assertEqual((done.returncode, left), (status, [["b"], ["b"]]))
