@@ -87,6 +87,13 @@ export function isPlain(given: unknown): given is Fields {
     (Object.getPrototypeOf(prototype) === null && Object.hasOwn(prototype, "isPrototypeOf"));
 }
 
+/** Names a value that JSON cannot represent, for an error. */
+export function describe(given: unknown): string {
+  return Object(given) === given
+    ? `an instance of ${Object.getPrototypeOf(given)?.constructor?.name || "a class"}`
+    : String(given);
+}
+
 /** UTF-8 has no encoding for half of a surrogate pair. */
 export function isText(given: unknown): given is string {
   return typeof given === "string" && !unpairedSurrogate.test(given);

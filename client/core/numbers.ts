@@ -71,7 +71,7 @@ export class JsonCodec {
     check?: (holder: Record<string, unknown>, name: string) => void,
   ): string {
     const usesBigint = this.#usesBigint;
-    return JSON.stringify(value, function (this: Record<string, unknown>, name, shown) {
+    function replacer(this: Record<string, unknown>, name: string, shown: unknown): unknown {
       const given = this[name];
       if (typeof given !== "bigint") {
         check?.(this, name);
@@ -84,7 +84,19 @@ export class JsonCodec {
         throw new AnkyloError("invalid", message, { code: "inexact_number" });
       }
       return JSON.rawJSON(`${given}`);
-    });
+    }
+    try {
+      return JSON.stringify(value, replacer);
+    } catch (error) {
+      // These come from a value that is circular or too deep.
+      if (!(error instanceof TypeError || error instanceof RangeError)) throw error;
+      throw new AnkyloError(
+        "invalid",
+        `Cannot store the value: ${error.message}`,
+        undefined,
+        error,
+      );
+    }
   }
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { AnkyloError } from "../core/errors.ts";
-import { isPlain, isText } from "../arguments/rules.ts";
+import { describe, isPlain, isText } from "../arguments/rules.ts";
 import { checkedQueueName } from "../core/identifiers.ts";
 import { type JsonCodec, locationOf } from "../core/numbers.ts";
 import type { Op, Operation, OptionsOf, Write } from "../types/operation_types.ts";
@@ -59,15 +59,12 @@ function valueJson(value: unknown, codec: JsonCodec, op: Op): string {
       ? value !== undefined && !Array.isArray(holder) && op !== "merge"
       : isKeptByJson(given);
     if (isKept) return;
-    const shown = Object(given) === given
-      ? `an instance of ${Object.getPrototypeOf(given)?.constructor?.name || "a class"}`
-      : String(given);
     const advice = given === undefined && op === "merge"
       ? "pass null to remove the field, or omit it to keep it"
       : "JSON would change it; convert it to plain objects, arrays, strings and finite numbers";
     throw new AnkyloError(
       "invalid",
-      `Cannot store ${shown}${locationOf(value, holder, name)}: ${advice}`,
+      `Cannot store ${describe(given)}${locationOf(value, holder, name)}: ${advice}`,
     );
   });
   return `"value":${json}`;

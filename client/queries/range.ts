@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { describe } from "../arguments/rules.ts";
 import type { Connection } from "../connection/connection.ts";
 import { AnkyloError } from "../core/errors.ts";
 import { jsonSizeOf, readAhead } from "./read_ahead.ts";
@@ -117,7 +118,12 @@ export function conditionsOf(where: readonly Condition[]): string[] {
     if (!operator) return field;
     const values = operator === ":" ? Array.from(Array.isArray(value) ? value : [value]) : [value];
     if (values.length > 0 && values.every(isScalar)) return field + operator + values.map(jsonOf);
-    throw new AnkyloError("invalid", `Cannot compare ${field} with ${JSON.stringify(value)}`);
+    const shown = values.length > 0
+      ? describe(values.find((one) => !isScalar(one)))
+      : "an empty list";
+    const message = `Cannot compare ${field} with ${shown}: ` +
+      "pass a string, a finite number, a bigint or a boolean";
+    throw new AnkyloError("invalid", message);
   });
 }
 

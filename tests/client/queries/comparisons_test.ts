@@ -118,7 +118,10 @@ Deno.test("a value that JSON would change is refused as a value, an operand and 
   withClient(async (db) => {
     const range = { prefix: "k" };
     const version = await db.set("k", { v: 1 });
+    const circular: unknown[] = [];
+    circular.push(circular);
     const lossy = [
+      circular,
       ...[NaN, -Infinity, 1n, new Date(0), new Map([[1, 2]]), new Set([1]), new URL("a:b"), /a/],
       ...[new Uint8Array(1), new Float64Array(1), new ArrayBuffer(1), Object(1), Symbol(), () => 1],
       ...[Temporal.Instant.fromEpochMilliseconds(0), Temporal.PlainDate.from("2030-01-02")],
@@ -145,5 +148,7 @@ Deno.test("a value that JSON would change is refused as a value, an operand and 
       ];
       for (const call of calls) await rejects(async () => await call(), { code: "invalid" });
     }
+    const byDate = [["v", ">=", new Date(0) as never]] as const;
+    await rejects(db.count(range, { where: byDate }), /v with an instance of Date/);
     deepEqual([(await db.getEntry("k"))?.version, await db.count({})], [version, 1]);
   }));
