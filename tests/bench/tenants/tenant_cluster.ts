@@ -39,6 +39,8 @@ export class TenantCluster implements AsyncDisposable {
   readonly root: Api;
   readonly #secure: SecureCluster;
   readonly #credentials: Credentials;
+  /** The token of the sign-up service. */
+  #issuer = "";
 
   private constructor(secure: SecureCluster, credentials: Credentials, port: number) {
     this.#secure = secure;
@@ -53,8 +55,11 @@ export class TenantCluster implements AsyncDisposable {
     return new TenantCluster(secure, credentials, port);
   }
 
-  async declareRules(): Promise<void> {
+  /** Declares the rules of all tenants, and creates the sign-up service. */
+  async prepare(): Promise<void> {
     const { root } = this;
+    const body = { name: "sign-up", rights: [{ prefix: "t/", can: "create" }] };
+    this.#issuer = (await root.json<Tenant>("POST", "/v1/admin/tokens", { body })).token;
     await root.json("PUT", "/v1/admin/quotas?prefix=t/*/", { body: { bytes: 2 ** 30 } });
     for (const field of ["email", "state", "at"]) {
       const path = `/v1/admin/indexes?prefix=t/*/user/&fields=${field}`;
@@ -80,7 +85,9 @@ export class TenantCluster implements AsyncDisposable {
   /** Issues a tenant's token, and writes its first documents with it. */
   async add(number: number, count: number): Promise<Tenant> {
     const body = { name: `c${number}`, rights: [{ prefix: `t/c${number}/`, can: "write" }] };
-    const { id, token } = await this.root.json<Tenant>("POST", "/v1/admin/tokens", { body });
+    const { id, token } = await this.#apiOf(this.#issuer).json<Tenant>("POST", "/v1/admin/tokens", {
+      body,
+    });
     const mutations = Array.from(
       { length: count },
       (_, at) => ({ op: "set", key: folderOf({ number }) + at, value: documentOf(at) }),

@@ -43,7 +43,7 @@ export async function runTenantsPart(settings: RunSettings, samples: Samples): P
   const fill = (missingCount: number): Promise<unknown> =>
     Promise.all([few.fill(fewCount - missingCount), many.fill(tenantCount - missingCount)]);
   onStep(`adding ${tenantCount} tenants`);
-  await Promise.all([few.declareRules(), many.declareRules()]);
+  await Promise.all([few.prepare(), many.prepare()]);
   await fill(1);
   await measureAdditions(run);
   await fill(0);
