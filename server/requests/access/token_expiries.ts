@@ -37,33 +37,32 @@ const idleMsMax = 25 * 3_600_000;
 const oldSecretIdleMs = 60_000;
 const rejectedIdleMsMax = 300_000;
 
-/** Returns all secrets with an expiry time. Revoked ones are not among them. */
-function timedSecrets({ tokens, endedTokens = [] }: KnownTokens): TimedSecret[] {
-  const secrets: TimedSecret[] = [];
+/** Yields all secrets with an expiry time. Revoked ones are not among them. */
+function* timedSecrets({ tokens, endedTokens = [] }: KnownTokens): Generator<TimedSecret> {
   for (const token of tokens) {
     const { id, name, digest, old, expiresAtMicros = Infinity, usedAtMicros = -Infinity } = token;
     const startsAtMs = (token.renewedAtMicros ?? token.createdAtMicros) / 1_000;
-    const [endsAtMs, usedAtMs] = [expiresAtMicros / 1_000, usedAtMicros / 1_000];
+    const endsAtMs = expiresAtMicros / 1_000;
     if (endsAtMs < Infinity) {
-      secrets.push({ kind: "token", id, name, digest, startsAtMs, endsAtMs, usedAtMs });
+      yield {
+        kind: "token",
+        id,
+        name,
+        digest,
+        startsAtMs,
+        endsAtMs,
+        usedAtMs: usedAtMicros / 1_000,
+      };
     }
     if (old === undefined) continue;
     const untilMs = Math.min(endsAtMs, old.untilMicros / 1_000);
-    secrets.push({
-      kind: "old_secret",
-      id,
-      name,
-      digest: old.digest,
-      startsAtMs,
-      endsAtMs: untilMs,
-    });
+    yield { kind: "old_secret", id, name, digest: old.digest, startsAtMs, endsAtMs: untilMs };
   }
   for (const { id, name, expired } of endedTokens) {
     if (expired === undefined) continue;
     const [startsAtMs, endsAtMs] = [expired.fromMicros / 1_000, expired.atMicros / 1_000];
-    secrets.push({ kind: "token", id, name, digest: expired.digest, startsAtMs, endsAtMs });
+    yield { kind: "token", id, name, digest: expired.digest, startsAtMs, endsAtMs };
   }
-  return secrets;
 }
 
 /** The uses of secrets with an expiry time. */
@@ -101,23 +100,26 @@ export class TokenExpiries {
     for (const [digest, use] of uses) this.note(digest, use);
   }
 
-  /** Returns the secrets that are in use. */
+  /** Returns the secrets in use that need attention, and of the others the one that ends first. */
   inUse(known: KnownTokens, nowMs: number): CredentialExpiry[] {
-    return timedSecrets(known).flatMap((secret): CredentialExpiry[] => {
+    const troubled: CredentialExpiry[] = [];
+    let valid: CredentialExpiry | undefined;
+    for (const secret of timedSecrets(known)) {
       const { kind, id, name, digest, startsAtMs, endsAtMs, usedAtMs = -Infinity } = secret;
+      const isValid = kind === "token" && endsAtMs > nowMs && !isExpiring(secret, nowMs);
+      if (isValid && endsAtMs >= (valid?.endsAtMs ?? Infinity)) continue;
       const { atMs = -Infinity, isRejected = false } = this.#uses.get(digest) ?? {};
       const idleMs = kind === "old_secret"
         ? oldSecretIdleMs
         : Math.min(idleMsMax, Math.max(idleMsMin, (endsAtMs - startsAtMs) / 12));
       if (endsAtMs <= nowMs) {
-        const isInUse = isRejected && nowMs - atMs < Math.min(idleMs, rejectedIdleMsMax);
-        return isInUse
-          ? [{ kind, name, ...kind === "token" && { id }, endsAtMs, state: "rejected" }]
-          : [];
+        if (!isRejected || nowMs - atMs >= Math.min(idleMs, rejectedIdleMsMax)) continue;
+        troubled.push({ kind, name, ...kind === "token" && { id }, endsAtMs, state: "rejected" });
+      } else if (nowMs - Math.max(atMs, usedAtMs) < idleMs) {
+        if (isValid) valid = { kind, name, endsAtMs, state: "valid" };
+        else troubled.push({ kind, name, endsAtMs, state: "expiring" });
       }
-      if (nowMs - Math.max(atMs, usedAtMs) >= idleMs) return [];
-      const state = kind === "old_secret" || isExpiring(secret, nowMs) ? "expiring" : "valid";
-      return [{ kind, name, endsAtMs, state }];
-    });
+    }
+    return troubled.concat(valid ?? []);
   }
 }

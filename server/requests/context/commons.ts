@@ -17,7 +17,7 @@ import { invariant, type OtherThreads } from "../../../storage/env/mod.ts";
 import { poolNames } from "../../config/memory_plan.ts";
 
 /** Two for each token. A name beyond them counts in each thread by itself. Untouched pages take no memory. */
-const cellCount = 102_400;
+const cellCount = 57_344;
 /** A freed cell rests until this many others are free, because a thread may still write to it. */
 const restingCount = 4_096;
 /** Requests, streams and watches, and four for each memory pool. */

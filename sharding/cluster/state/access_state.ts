@@ -96,7 +96,7 @@ export interface AccessRefusal {
 }
 
 /** Limits of the state. `madeCount` is what one tenant may issue, and `sizeBytes` bounds `TokenTable.sizeBytes`. */
-export const accessLimits = { tokenCount: 50_000, madeCount: 100, sizeBytes: 16 << 20 } as const;
+export const accessLimits = { tokenCount: 25_000, madeCount: 100, sizeBytes: 16 << 20 } as const;
 
 /** Returns the number of tokens that a cluster version allows. As many revoked IDs are kept. */
 export function tokenCountMax(protocol = 0): number {

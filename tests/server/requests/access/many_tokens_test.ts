@@ -91,11 +91,11 @@ Deno.test("the CLI lists and finds tokens beyond the first page", async () => {
   }, { accessToken: "root" });
 });
 
-Deno.test("Commons has a cell for 50,000 tenants and their limits, and reuses freed cells empty", () => {
+Deno.test("Commons has a cell for 25,000 tenants and their limits, and reuses freed cells empty", () => {
   const memory = commonMemory(1);
   const [main, worker] = [0, 1].map((thread) => new Commons(memory, thread));
   const [seen, told] = [main.supply(), worker.supply()];
-  const names = Array.from({ length: 100_000 }, (_, number) => `${number}`);
+  const names = Array.from({ length: 50_000 }, (_, number) => `${number}`);
   worker.follow(main.name([...names, "0"]));
   equal(new Set(worker.cells.values()).size, names.length);
   for (const name of names.slice(0, 5_000)) told.tell(name, 1, 1);

@@ -159,7 +159,7 @@ Deno.test("too many tokens of one tenant, or in all, are refused with the limit"
   };
   deepEqual(await refusalAt(tenant, 100, {}), ["too_many_made", 100]);
   await h.make(root, "of-root", readsA);
-  deepEqual(await refusalAt(root, 49_999, {}), ["too_many_tokens", 50_000]);
+  deepEqual(await refusalAt(root, 24_999, {}), ["too_many_tokens", 25_000]);
   const rights = Array(32).fill({ prefix: "p".repeat(256), can: "read" });
   deepEqual(await refusalAt(root, 1_700, { rights }), ["tokens_too_large", 16 << 20]);
 });
