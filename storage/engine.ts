@@ -52,7 +52,7 @@ import { type Horizons, indexSpace } from "./model/key_space.ts";
 import { type Lifecycle, repeated } from "./model/lifecycle.ts";
 import { treeOptions, type VacuumOptions } from "./model/options.ts";
 import type { ReadPolicy } from "./cache/read_policy.ts";
-import type { Memtables, WriteTally } from "./memtable/memtables.ts";
+import type { Memtables, WriteObserver, WriteTally } from "./memtable/memtables.ts";
 import { dropsInside, hiddenThrough, hidesAll, isPassed } from "./mvcc/drops.ts";
 import { expiryOf } from "./mvcc/expiry.ts";
 import {
@@ -83,6 +83,7 @@ import {
   type RangeSize,
   rangeSize,
 } from "./reads/range_size.ts";
+import { type RangeUsage, rangeUsage, type UsageRequest } from "./lsm/range_usage.ts";
 import { recentEntriesIn } from "./lsm/recent_entries.ts";
 import { bordersIn, Draws, type SampleRequest } from "./lsm/sampling.ts";
 import { type EngineSnapshotSink, SnapshotReceiver } from "./transfer/snapshot_receiver.ts";
@@ -598,6 +599,31 @@ export class Engine {
       for (const table of tables) sizeBytes += bytesInTable(table, range);
     }
     return Math.round(sizeBytes);
+  }
+
+  /** Measures the bytes of ranges that a read can still reach. @throws {StorageError} `corruption`, `io`, `closed`. */
+  usageOf(request: UsageRequest): Promise<RangeUsage> {
+    return rangeUsage(this.#tree, request);
+  }
+
+  /** Returns the first key of a range that has an entry, of any version or kind. @throws {StorageError} As a cursor. */
+  firstKeyIn(range: Bounds): string | undefined {
+    this.#lifecycle.check();
+    using opened = openCursor(this.#tree, range, { takesOutlines: true });
+    const { inner } = opened;
+    inner.seek(range.start, versionMax);
+    return inner.isValid && inner.key < range.end ? inner.key : undefined;
+  }
+
+  /** Sets the one observer of the tree's changes, until the result is disposed. */
+  observeWrites(observer: WriteObserver): Disposable {
+    const memtables = this.#memtables;
+    memtables.observer = observer;
+    return {
+      [Symbol.dispose]() {
+        if (memtables.observer === observer) memtables.observer = undefined;
+      },
+    };
   }
 
   /**

@@ -139,8 +139,17 @@ export type { VisibleRange } from "./reads/visible_cursor.ts";
 export { ReadPolicy } from "./cache/read_policy.ts";
 export { DiskHeadroom } from "./lsm/disk_headroom.ts";
 export type { RewriteKind } from "./lsm/headroom_allowance.ts";
+export type { RangeUsage, UsageRequest } from "./lsm/range_usage.ts";
+export type { WriteObserver } from "./memtable/memtables.ts";
 export { MemoryBudget } from "./memtable/memory_budget.ts";
-export { dropsOf, dropsOver, hiddenThrough, isPassed, standingDrops } from "./mvcc/drops.ts";
+export {
+  dropsOf,
+  dropsOver,
+  hiddenThrough,
+  isPassed,
+  standingDrops,
+  withPrefixOf,
+} from "./mvcc/drops.ts";
 export {
   horizonOf,
   horizonOver,

@@ -108,6 +108,8 @@ function nodeServices(options: AssembleOptions, inputs: ContextInputs): AppConte
     checkIndexes: (onProgress) => node.checkIndexes(onProgress),
     lockWaits: () => node.lockWaits(),
     indexFigures: (versions) => node.indexFigures(versions),
+    protocol: () => node.protocol(),
+    quotaUsage: (question) => node.quotaUsage(question),
     prefixBytes: (prefixes) => node.prefixBytes(prefixes),
     releaseHistory: () => node.releaseHistory(),
     checkVacuum: () => node.checkVacuum(),

@@ -325,7 +325,8 @@ export const problemKinds = {
   quota_exceeded: {
     status: 507,
     title: "Quota exceeded",
-    description: "`prefix` uses more than `limit` bytes. Reads and deletes still work.",
+    description:
+      "`prefix` has more than `limit` bytes of `live` data, or more than twice that of `retained` old versions. Reads and deletes still work.",
     isRetryable: true,
   },
 } as const satisfies Record<string, ProblemKind>;

@@ -15,6 +15,7 @@ import type { NodeParts } from "./node_parts.ts";
 import { Reconciler } from "./reconciler.ts";
 import type { ShardParts } from "./shard.ts";
 import type { Environment } from "./startup/environment.ts";
+import { UsageMeters } from "./usage_meters.ts";
 
 /** The inputs of {@linkcode MaintenanceTasks}. */
 export interface MaintenanceInputs {
@@ -24,6 +25,7 @@ export interface MaintenanceInputs {
 
 /** The tasks of one node. Each begins when it is created, so `start` creates them. */
 export class MaintenanceTasks {
+  readonly usage: UsageMeters;
   readonly #env: Environment;
   readonly #inputs: MaintenanceInputs;
   #history: HistoryKeeper | undefined;
@@ -32,6 +34,13 @@ export class MaintenanceTasks {
   constructor(env: Environment, inputs: MaintenanceInputs) {
     this.#env = env;
     this.#inputs = inputs;
+    const { parts } = inputs;
+    this.usage = new UsageMeters({
+      clock: env.clock,
+      name: `${parts.identity.nodeId}.${env.clock.wallMicros()}`,
+      shards: () => parts.holdsData ? parts.shards : [],
+      quotas: () => parts.machine.state.access?.quotas ?? [],
+    });
   }
 
   /** Starts the tasks. `onStop` stops them. */
@@ -39,6 +48,8 @@ export class MaintenanceTasks {
     const { clock, logger, random, disk, dataDirectory, options } = this.#env;
     const { parts, database } = this.#inputs;
     const catalog = (): Catalog | undefined => catalogToMaintain(parts);
+
+    onStop.defer(() => this.usage.stop());
 
     const { settings } = parts;
     const partitions = new PartitionKeeper({

@@ -1,5 +1,5 @@
 /**
- * The bytes that prefixes take in the shards that a node leads, for quotas.
+ * The bytes that prefixes take in the shards that a node leads, for quotas before protocol 20.
  *
  * Only leaders answer: so one copy of each shard counts, and none that is still being filled.
  *

@@ -267,7 +267,7 @@ const table = {
     metric: "quotas_exceeded",
     metricAlerts: ["QuotaExceeded", "QuotaAlmostUsed"],
     runbook: "background_jobs.md#a-quota-is-exceeded",
-    nextStep: "Raise the quota or delete keys; ankylo quota lists the usage",
+    nextStep: "Raise the quota, or lower the live or retained usage that ankylo quota lists",
   },
   clock_wrong: {
     severity: "warning",

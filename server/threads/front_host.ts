@@ -10,7 +10,9 @@
 import {
   type AccessState,
   type AdminCommand,
+  changesBetween,
   type ClusterAdmin,
+  type ListChanges,
   type MadeToken,
   type Standings,
   type TimeScale,
@@ -18,7 +20,7 @@ import {
 } from "../node/mod.ts";
 import { type Logger, withTimeLimit } from "../../storage/env/mod.ts";
 import type { Audit } from "../requests/pipeline/audit.ts";
-import type { QuotaUse } from "../requests/access/quotas.ts";
+import type { QuotaUse } from "../requests/access/quota_limits.ts";
 import { bucketsOf } from "../requests/access/rates.ts";
 import type { AppConfig } from "../requests/context/context.ts";
 import type { Handler } from "../requests/exchange/page_access.ts";
@@ -51,7 +53,8 @@ export interface FrontSetup {
 export interface NodeState {
   readonly given: readonly AccessToken[];
   readonly endedTokens: AccessState["endedTokens"];
-  readonly uses: readonly QuotaUse[];
+  /** False while the main thread must serve writes, because it may have to measure their quotas first. */
+  readonly isUsageKnown: boolean;
   readonly isClosed: boolean;
   readonly isAccessBehind: boolean;
   readonly removal: string | undefined;
@@ -74,6 +77,8 @@ export interface TokenNews {
 export interface StateNote extends Partial<NodeState> {
   readonly changeCount: number;
   readonly tokens?: TokenNews;
+  /** The changes of the exceeded quotas. */
+  readonly exceeded?: ListChanges<QuotaUse>;
   readonly map?: Pick<Standings, "shards" | "rule">;
   readonly monotonicMs: number;
   readonly nowMicros: number;
@@ -124,6 +129,7 @@ export class FrontHost implements FrontsView {
   #told: Partial<NodeState> = {};
   #toldMap: unknown;
   #toldTokens = TokenTable.empty;
+  #toldExceeded: readonly QuotaUse[] = [];
 
   constructor(config: FrontHostConfig) {
     const { cluster, closing, config: { tokens } } = config.server.context;
@@ -131,7 +137,7 @@ export class FrontHost implements FrontsView {
     this.#given = tokens;
     config.commons.name([""]);
     config.server.fronts = this;
-    config.server.quotas.onUses = () => this.tell();
+    config.server.quotas.onChange = () => this.tell();
     this.tell();
     cluster.onAccess(() => this.tell());
     closing.addEventListener("abort", () => this.tell(), { once: true });
@@ -181,10 +187,11 @@ export class FrontHost implements FrontsView {
     // The front before it may have gone on for a moment after its port had closed.
     commons.release(number);
     this.fronts.set(port, front);
+    const exceeded = { set: this.#toldExceeded, removed: [] };
     const tokens = { removedIds: [], changed: this.#toldTokens.all, cells: commons.cells };
     port.note(
       "state",
-      { ...this.#told, ...this.#time(), tokens, map: this.#map() } satisfies StateNote,
+      { ...this.#told, ...this.#time(), tokens, exceeded, map: this.#map() } satisfies StateNote,
     );
     port.onClose(() => {
       this.fronts.delete(port);
@@ -218,7 +225,7 @@ export class FrontHost implements FrontsView {
     const state: NodeState = {
       given,
       endedTokens,
-      uses: quotas.uses,
+      isUsageKnown: quotas.isKnown,
       isClosed,
       isAccessBehind: cluster.isAccessBehind,
       removal: cluster.removal,
@@ -230,6 +237,10 @@ export class FrontHost implements FrontsView {
     const news = Object.entries(state)
       .filter(([name, value]) => value !== this.#told[name as keyof NodeState]);
     const map = cluster.shardMap === this.#toldMap ? undefined : this.#map();
+    if (quotas.exceeded !== this.#toldExceeded) {
+      news.push(["exceeded", changesBetween(this.#toldExceeded, quotas.exceeded)]);
+      this.#toldExceeded = quotas.exceeded;
+    }
     this.#told = state;
     this.#toldMap = cluster.shardMap;
     if (news.length > 0 || tokens !== undefined) commons.changeCount++;

@@ -267,3 +267,6 @@ export type { Refusal } from "../cluster/state/shards_state.ts";
 export type { ChangeSpan } from "../shard/model/change_record.ts";
 export { roleFlagsOf } from "../shard/model/item_role.ts";
 export { legacyRetryMicros } from "../shard/writes/batch_numbering.ts";
+export { changesBetween } from "../cluster/state/prefix_list.ts";
+export { isSameQuota } from "../cluster/state/quota_state.ts";
+export type { ConfigurationImport } from "../cluster/state/imported_configuration.ts";

@@ -53,7 +53,8 @@ export async function changeAccess(
     return { isDone: false, code: "member_missing", reason: `${missing} is unreachable` };
   }
   const outcome = await proposeMeta(parts, { kind: "access", change }, options);
-  if (!outcome.isDone || !(isOfSecrets(change) || change.step === "limit")) return outcome;
+  const appliesAtOnce = isOfSecrets(change) || change.step === "limit" || change.step === "quota";
+  if (!outcome.isDone || !appliesAtOnce) return outcome;
   await awaitMembers(parts, { ...options, waitMsMax: isFirst ? Infinity : spreadMsMax });
   return outcome;
 }

@@ -52,10 +52,20 @@ export interface WriteTally {
   end(): void;
 }
 
+/** Is told of the changes to a tree while they are applied. Its methods must be quick, and must not throw. */
+export interface WriteObserver {
+  written(treeKey: string, sizeBytes: number): void;
+  /** Gets all drops of the catalog whenever they may have changed. */
+  dropped(drops: readonly Drop[]): void;
+  /** Another tree has taken the place of this one. */
+  replaced(): void;
+}
+
 /** All writes of a tree that are not in an sstable yet. */
 export class Memtables {
   /** Called for every memtable that waits for its flush from now on. */
   onFreeze = () => {};
+  observer: WriteObserver | undefined;
   /** Part of the size limit at which the active memtable is full. */
   fullFraction = 1;
   /** See `Engine.writtenBytes`. */
@@ -217,6 +227,7 @@ export class Memtables {
     this.#active.put(key, version, kind, source, start, end);
     if (key[0] !== lockSpace) this.writtenBytes += writeOverheadBytes + key.length + end - start;
     for (const tally of this.#tallies) if (key.startsWith(tally.prefix)) tally.count++;
+    this.observer?.written(key, key.length + end - start);
   }
 
   /**
@@ -323,6 +334,9 @@ export class Memtables {
       () => `A state covers its writes: ${state.lastVersion}, written ${this.#newestVersion}`,
     );
     const horizons = withCounts(state.horizons, this.#applied.horizons);
+    if (dropsOf(horizons) !== dropsOf(this.#applied.horizons)) {
+      this.observer?.dropped(dropsOf(horizons));
+    }
     this.#applied = horizons === state.horizons ? state : { ...state, horizons };
     this.#largestHorizon = largestHorizon(horizons);
     this.drops = dropsOf(horizons);
@@ -404,6 +418,7 @@ export class Memtables {
     this.#late.retain(() => false);
     this.deadRanges.clear();
     for (const tally of this.#tallies) tally.count = Infinity;
+    this.observer?.replaced();
     this.#applied = applied;
     this.drops = dropsOf(applied.horizons);
     this.#largestHorizon = largestHorizon(applied.horizons);

@@ -137,9 +137,12 @@ function unsortedDropsOver(drops: readonly Drop[], treeKey: string): Drop[] {
   return found;
 }
 
-/** Returns the drops whose prefix a key begins with, in reverse order. */
-function withPrefixOf(drops: readonly Drop[], key: string): Drop[] {
-  const found: Drop[] = [];
+/** Returns the drops, or other items sorted by prefix, whose prefix a key begins with, in reverse order. */
+export function withPrefixOf<Item extends { readonly prefix: string }>(
+  drops: readonly Item[],
+  key: string,
+): Item[] {
+  const found: Item[] = [];
   for (let slot = countAtOrBefore(drops, key) - 1; slot >= 0;) {
     const { prefix } = drops[slot];
     if (key.startsWith(prefix)) {

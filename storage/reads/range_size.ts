@@ -111,7 +111,7 @@ export function bytesInTable(table: SstableReader, { start, end }: Bounds): numb
 }
 
 /** Returns the bytes of a table before a key. */
-function offsetOf(table: SstableReader, key: string): number {
+export function offsetOf(table: SstableReader, key: string): number {
   const { meta } = table;
   if (key <= meta.smallestKey) return 0;
   if (key > meta.largestKey) return table.dataEnd;

@@ -57,6 +57,11 @@ export class SstableCursor extends BlockCursor {
     return this.source.length > largeBlockBytes ? this.source.length : 0;
   }
 
+  /** The bytes that the current entry takes in its file. Not for a cursor that takes outlines. */
+  get storedBytes(): number {
+    return this.shareOf(this.#tables[this.#slot].handleOf(this.#blockIndex).sizeBytes);
+  }
+
   override unload(): void {
     super.unload();
     this.#slot = this.#blockIndex = -1;

@@ -128,6 +128,11 @@ export class BlockCursor implements Cursor {
     this.#runIndex = -1;
   }
 
+  /** Returns the current entry's part of a block that is stored in so many bytes, but no more than its own size. */
+  shareOf(storedBytes: number): number {
+    return (this.valueEnd - this.#position) * Math.min(1, storedBytes / this.#entriesEnd);
+  }
+
   /** Releases the block. `setBlock` must precede the next move. */
   unload(): void {
     this.#block = undefined;

@@ -281,8 +281,9 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "fair use: a quota forgets a shard that does not answer",
     file: "server/requests/access/quotas.ts",
-    find: "      for (const { start, end, sizesBytes } of",
-    replace: "      this.#shards = [];\n      for (const { start, end, sizesBytes } of",
+    find: "    for (const report of reports) this.#shards.take(",
+    replace:
+      "    this.#shards = new ShardUsage();\n    for (const report of reports) this.#shards.take(",
     tests: ["tests/server/requests/access/quotas_test.ts"],
   },
   {

@@ -179,11 +179,29 @@ export const maintenanceExamples: Examples = {
   setQuota: {
     url: "/v1/admin/quotas?prefix=city/",
     body: { bytes: "10GiB" },
-    response: { prefix: "city/", bytes: 10737418240, used: 49, exceeded: false },
+    response: {
+      prefix: "city/",
+      kind: "prefix",
+      bytes: 10737418240,
+      used: 49,
+      live: 49,
+      retained: 0,
+      exceeded: false,
+    },
   },
   listQuotas: {
     url: "/v1/admin/quotas",
-    response: { quotas: [{ prefix: "city/", bytes: 10737418240, used: 49, exceeded: false }] },
+    response: {
+      quotas: [{
+        prefix: "city/",
+        kind: "prefix",
+        bytes: 10737418240,
+        used: 49,
+        live: 49,
+        retained: 0,
+        exceeded: false,
+      }],
+    },
   },
   removeQuota: { url: "/v1/admin/quotas?prefix=city/", response: { deleted: true } },
   deleteRange: {

@@ -11,9 +11,12 @@
 import { batchesOf } from "../../../storage/env/mod.ts";
 import { ArchiveError } from "../../../storage/mod.ts";
 import {
+  changesBetween,
   clusterVersion,
   type Configuration,
+  type ConfigurationImport as ImportCommand,
   emptyAccess,
+  isSameQuota,
   type MadeToken,
   mergedRetirements,
   type MetaCommand,
@@ -42,6 +45,7 @@ const finalRetryMs = 500;
 const finalRetryMsMax = 1_000;
 /** Keeps a command well below the size limit of a log entry. */
 const batchLengthMax = 262_144;
+const quotaBatchLengthMax = 8_192;
 
 /** Returns the command that adds an archive's retirements of root tokens, if the cluster lacks any and can store them. */
 export function retirementImport(
@@ -107,12 +111,11 @@ export class ConfigurationImport {
     await this.#inheritNamingKey(archived);
     const { access, settings } = this.#node.config.machine.state;
     const digests = new Set(access?.tokens.all.map(({ digest }) => digest));
-    const sizes = new Map(access?.quotas.map(({ prefix, sizeBytesMax }) => [prefix, sizeBytesMax]));
     const values = new Map(Object.entries(settings));
     const local = "overridden on this cluster";
     return [
       ...tokenReport(archived.tokens.filter(({ digest }) => !digests.has(digest)), local),
-      ...archived.quotas.filter(({ prefix, sizeBytesMax }) => sizes.get(prefix) !== sizeBytesMax)
+      ...changesBetween(access?.quotas ?? [], archived.quotas, isSameQuota).set
         .map(({ prefix }) => `the quota of ${JSON.stringify(prefix)}: ${local}`),
       ...Object.entries(archivedSettings(archived.settings)).filter(([name, value]) =>
         values.get(name) !== value
@@ -164,9 +167,13 @@ export class ConfigurationImport {
     const removedIds = Object.keys(imported.digests).filter(archived.hasEnded);
     const changed = archived.tokens.filter(({ id, digest }) => imported.digests[id] !== digest);
     const limits = this.#newerLimits(archived);
+    const [firstQuotas, ...laterQuotas] = this.#quotaBatches(imported.quotas, quotas);
     const isSame = removedIds.length + changed.length + (limits?.length ?? 0) === 0 &&
-      JSON.stringify([settings, quotas]) === JSON.stringify([imported.settings, imported.quotas]);
+      firstQuotas === undefined && JSON.stringify(settings) === JSON.stringify(imported.settings);
     if (isSame) return;
+    const unchanged = clusterVersion(this.#node.config) < 20
+      ? { quotas: imported.quotas }
+      : { quotas: [], quotaChanges: { set: [], removed: [] } };
     // Removals come first, because a new token may have the name of a removed one.
     const parts: { removedId?: string; token?: MadeToken; limit?: TokenLimit }[] = [
       ...removedIds.map((removedId) => ({ removedId })),
@@ -176,13 +183,45 @@ export class ConfigurationImport {
     const batches = batchesOf(parts, batchLengthMax + 1, (part) => JSON.stringify(part).length);
     for (const batch of parts.length === 0 ? [[]] : batches) {
       const configuration = {
-        ...{ version, tokenVersion, settings, quotas },
+        ...{ version, tokenVersion, settings, ...firstQuotas ?? unchanged },
         tokens: batch.flatMap(({ token }) => token ?? []),
         removedIds: batch.flatMap(({ removedId }) => removedId ?? []),
         limits: limits && batch.flatMap(({ limit }) => limit ?? []),
       };
       await this.#commit({ kind: "import", configuration });
     }
+    for (const batch of laterQuotas) {
+      const configuration = {
+        version,
+        tokenVersion,
+        settings,
+        tokens: [],
+        removedIds: [],
+        ...batch,
+      };
+      await this.#commit({ kind: "import", configuration });
+    }
+  }
+
+  /** Returns the fields of the commands that turn one list of quotas into another. Each may be repeated. */
+  #quotaBatches(
+    before: Configuration["quotas"],
+    after: Configuration["quotas"],
+  ): Pick<ImportCommand, "quotas" | "quotaChanges">[] {
+    if (clusterVersion(this.#node.config) < 20) {
+      // Members of release 0.6.0 know no patterns. The first import after the upgrade marks them.
+      const quotas = after.map(({ prefix, sizeBytesMax }) => ({ prefix, sizeBytesMax }));
+      return JSON.stringify(quotas) === JSON.stringify(before) ? [] : [{ quotas }];
+    }
+    const { set, removed } = changesBetween(before, after, isSameQuota);
+    const lengthOf = (item: unknown): number => JSON.stringify(item).length;
+    return [
+      ...[...batchesOf(removed, quotaBatchLengthMax, lengthOf)].map((removed) => ({
+        set: [],
+        removed,
+      })),
+      ...[...batchesOf(set, quotaBatchLengthMax, lengthOf)].map((set) => ({ set, removed: [] })),
+    ].map((quotaChanges) => ({ quotas: [], quotaChanges }));
   }
 
   /** Returns the rate limits that were changed later than this cluster's; undefined if it cannot import any yet. */

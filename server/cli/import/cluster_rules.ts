@@ -6,8 +6,9 @@
  */
 import { instanceOf, parsePattern } from "../../node/definitions.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type Prefixed, prefixText } from "../support/key_argument.ts";
-import type { Indexes, Links, Policies, Quotas, Token, Upgrade } from "../support/responses.ts";
+import { keyBytes, type Prefixed, prefixText } from "../support/key_argument.ts";
+import { readQuotas } from "../support/quota_pages.ts";
+import type { Indexes, Links, Policies, Token, Upgrade } from "../support/responses.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { keyLabel } from "./changes.ts";
 
@@ -27,14 +28,13 @@ const timeoutMs = 10_000;
 /** See the module. */
 export async function readRules(client: ServerCalls): Promise<ClusterRules> {
   const request = { signal: AbortSignal.timeout(timeoutMs) };
-  const [metrics, token, quotas] = await Promise.all([
+  const [metrics, token, full = []] = await Promise.all([
     ifReadable(client.send("/metrics", request).then((response) => response.text())),
     ifReadable(client.json<Partial<Token>>("/v1/token", request)),
-    ifReadable(client.json<Partial<Quotas>>("/v1/admin/quotas", request)),
+    ifReadable(readFullPrefixes(client, request)),
   ]);
   const limit = /^ankylo_value_size_bytes_max (\d+)$/m.exec(metrics ?? "")?.[1];
   const writable = token?.rights?.filter(({ can }) => can !== "read").map(prefixOf) ?? [""];
-  const full = quotas?.quotas?.filter(({ exceeded }) => exceeded).map(prefixOf) ?? [];
   const isAdmin = token?.rights?.some((right) => right.can === "admin" && prefixOf(right) === "");
   const [indexes, homeOf] = isAdmin
     ? await Promise.all([
@@ -59,6 +59,18 @@ export async function readRules(client: ServerCalls): Promise<ClusterRules> {
         : `quota_exceeded: the prefix "${keyLabel(found)}" exceeds its quota`;
     },
   };
+}
+
+async function readFullPrefixes(
+  client: ServerCalls,
+  request: { readonly signal: AbortSignal },
+): Promise<string[]> {
+  const quotas = [...(await readQuotas(client, request)).quotas];
+  for (const pattern of quotas.filter(({ kind, exceeded }) => kind === "pattern" && exceeded)) {
+    const prefix = keyBytes(pattern.prefix ?? pattern.prefixBase64 ?? "", !pattern.prefix);
+    quotas.push(...(await readQuotas(client, { ...request, prefix })).quotas);
+  }
+  return quotas.filter(({ kind, exceeded }) => kind !== "pattern" && exceeded).map(prefixOf);
 }
 
 async function readIndexes(

@@ -38,6 +38,8 @@ export interface SubmitOptions extends Pick<RoleOptions, "roleOf"> {
   readonly isMove?: boolean;
   /** Set if the command writes old values again. By default, `old_values.ts` decides. */
   readonly isVerbatim?: boolean;
+  /** Set once the command has waited for the usage of its quotas. */
+  readonly isMeasured?: boolean;
   /** Fails the command, unless it repeats a request whose result is remembered. */
   readonly refusal?: Error;
 }
@@ -57,8 +59,15 @@ export function submit(
     return mayWriteVerbatim(exchange, operationsOf(command))
       .then((isVerbatim) => submit(exchange, command, { ...given, isVerbatim }));
   }
+  const { quotas } = exchange;
+  const measuring = given.isMeasured
+    ? undefined
+    : quotas.whenKnown(() => clientPolicyOf(command).quotaKeys(command), deadlineMs);
+  if (measuring !== undefined) {
+    return measuring.then(() => submit(exchange, command, { ...given, isMeasured: true }));
+  }
   exchange.usage.submitted(command);
-  const refusalOf = refusal ? () => refusal : isInDoubt ? undefined : exchange.quotas.refusalOf;
+  const refusalOf = refusal ? () => refusal : isInDoubt ? undefined : quotas.refusalOf;
   const marked = isMove && command.kind === "transaction" ? { ...command, isMove } : command;
   const options = {
     deadlineMs,

@@ -1,83 +1,78 @@
 /**
- * Quotas: the bytes that their prefixes take, and the refusal of writes beyond them.
+ * Collects the usage of quotas from the leaders of all shards, and decides which quotas are exceeded.
  *
- * Each node with data asks all nodes every 10 s, and at once when the quotas change. The leader of a shard answers for
- * it. A shard without an answer keeps its last figures. Without quotas nothing runs.
+ * Each node with data asks all nodes every 10 s for the results that have changed, and at once for a prefix whose quota
+ * has changed. Incomplete results never lower a usage, so a change of leader or a split unblocks nobody. After a start,
+ * a write waits for the usage of its own prefixes. Without quotas nothing runs.
  *
  * @module
  */
 import {
-  clientPolicyOf,
-  type Command,
-  hashCount,
-  type Quota,
-  rewriteKindOf,
+  QuotaRules,
+  retainedFactor,
   type ShardBytes,
+  type UsageQuestion,
+  type UsageReport,
+  withChanges,
 } from "../../node/mod.ts";
-import type { Timer } from "../../../storage/env/mod.ts";
-import { formatSize } from "../../config/values.ts";
+import { Slices, type Timer } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../context/context.ts";
-import { RequestError } from "../../formats/errors.ts";
 import { NodeQuestion } from "../context/node_question.ts";
-import { keyShown, prefixDetails } from "../../formats/keys.ts";
-
-/** A quota, and the bytes that its prefix took at the last look. */
-export interface QuotaUse extends Quota {
-  readonly usedBytes: number;
-  readonly isExceeded: boolean;
-  /** The lowest usage since the quota was found exceeded, which bounds the backlog of its queues. */
-  readonly backlogBytes?: number;
-}
-
-/** The last answer for one shard. */
-interface Figures extends Pick<ShardBytes, "start" | "end"> {
-  readonly byPrefix: ReadonlyMap<string, number>;
-}
+import { isExceeded, QuotaLimits, type QuotaUse, usedRatioOf } from "./quota_limits.ts";
+import { ShardUsage } from "./shard_usage.ts";
 
 const everyMs = 10_000;
-/** Time between two looks while some shard has not answered for a quota yet, as after a start. */
+/** Time between two rounds while results are missing, as after a start. */
 const soonMs = 1_000;
 const askMsMax = 2_000;
-/** Each move of an item writes its value again. Workers get space to drain any backlog, but not to fill the disk. */
-const moveFactor = 4;
-const moveSizeBytes = 67_108_864;
-/** Renewals continue beyond that, even if moves have overshot their limit between two measurements. */
-const renewalSizeBytes = 1_073_741_824;
-/** Usage from which etcd's history is released, early enough for VACUUM to prevent refusals. */
+/** After the first shard has reported, writes wait this long for the others. */
+const stragglerMsMax = 3_000;
+const retryMs = 100;
+const awaitedCountMax = 100_000;
+const askedCountMax = 1_000;
+/** Exceeded quotas that each round names in turn, because a shard with a small part of one takes its time. */
+const recheckedCountMax = 64;
+const judgedPerStep = 512;
+/** The part of the allowance for old versions from which etcd's history is released. */
 const nearlyFullRatio = 0.9;
-
-/** Enforces quotas in one thread. */
-export class QuotaLimits {
-  /** Returns the error for a command that adds to a full prefix. Undefined while none is full. */
-  refusalOf: ((command: Command) => RequestError | undefined) | undefined;
-  /** In the order of their prefixes. */
-  uses: readonly QuotaUse[] = [];
-
-  /** Refuses writes by these figures. A front has them from the main thread. */
-  take(uses: readonly QuotaUse[]): void {
-    this.uses = uses;
-    this.refusalOf = refusalUnder(this.uses.filter(({ isExceeded }) => isExceeded));
-  }
-}
 
 /** The quotas, as one node measures them. */
 export class Quotas extends QuotaLimits {
-  /** Called when `uses` has changed. */
-  onUses: (() => void) | undefined;
-  /** Resolves once the look that has begun last is over. */
-  looked: Promise<void> = Promise.resolve();
+  /** Called when `exceeded` or `isKnown` may have changed. */
+  onChange: (() => void) | undefined;
+  rules: QuotaRules = new QuotaRules();
+  /** False from the first quota, or a new pattern, until the shards have measured every prefix. */
+  isKnown = true;
   readonly #context: AppContext;
-  readonly #question: NodeQuestion<readonly string[], readonly ShardBytes[]>;
-  #quotas: readonly Quota[] = [];
-  #shards: readonly Figures[] = [];
+  readonly #usageQuestion: NodeQuestion<UsageQuestion, readonly UsageReport[]>;
+  readonly #bytesQuestion: NodeQuestion<readonly string[], readonly ShardBytes[]>;
+  /** The limited prefixes that are not empty. */
+  readonly #uses = new Map<string, QuotaUse>();
+  /** The prefixes whose usage is incomplete. */
+  readonly #incomplete = new Set<string>();
+  /** The prefixes that the next request names. */
+  readonly #wanted = new Set<string>();
+  /** The prefixes for which a write has waited, until all usage is known. */
+  readonly #awaited = new Set<string>();
+  #unjudged = new Set<string>();
+  #shards = new ShardUsage();
+  #next: PromiseWithResolvers<void> | undefined;
+  #isAsking = false;
+  #isRoundDue = false;
   #timer: Timer | undefined;
-  #isLooking = false;
+  #firstReportMs = Infinity;
+  #recheckedCount = 0;
+  #usedRatioMax: number | undefined;
 
   constructor(context: AppContext) {
     super();
     const { cluster, node, closing } = context;
     this.#context = context;
-    this.#question = new NodeQuestion(context, {
+    this.#usageQuestion = new NodeQuestion(context, {
+      kind: "quota_usage",
+      answer: (question) => node.quotaUsage(question),
+    });
+    this.#bytesQuestion = new NodeQuestion(context, {
       kind: "prefix_bytes",
       answer: (prefixes) => node.prefixBytes(prefixes),
     });
@@ -88,114 +83,213 @@ export class Quotas extends QuotaLimits {
     this.#follow();
   }
 
+  /** The usage of the limited prefixes that are not empty, in no order. */
+  uses(): IteratorObject<QuotaUse> {
+    return this.#uses.values();
+  }
+
+  /** Returns the limit and the usage of a prefix; undefined if it has no limit of its own. */
+  useOf(prefix: string): QuotaUse | undefined {
+    return this.#withLimit(prefix, this.#uses.get(prefix));
+  }
+
+  /** Resolves once the reachable shards have measured some prefixes, as far as they have changed. */
+  async refresh(prefixes: readonly string[]): Promise<void> {
+    if (this.rules.quotas.length === 0 && !this.#isAsking) return;
+    for (const prefix of prefixes) this.#wanted.add(prefix);
+    do await this.#request(); while (prefixes.some((prefix) => this.#wanted.has(prefix)));
+  }
+
+  override whenKnown(keys: () => readonly string[], deadlineMs: number): Promise<void> | undefined {
+    if (this.isKnown) return undefined;
+    const unknown = [...new Set(keys().flatMap((key) => this.rules.prefixesOver(key)))]
+      .filter((prefix) => !this.#awaited.has(prefix) && !this.#shards.totalOf(prefix).isComplete);
+    return unknown.length === 0 ? undefined : this.#awaitUsage(unknown, deadlineMs);
+  }
+
   /** Returns the figures for `/metrics`. Everybody may see those, so they name no prefix. */
   statistics(): object {
-    const ratios = this.uses.map((use) => use.usedBytes / Math.max(1, use.sizeBytesMax));
+    this.#usedRatioMax ??= this.uses().reduce((most, use) => Math.max(most, usedRatioOf(use)), 0);
     return {
-      quotas: this.uses.length,
-      quotasExceeded: this.uses.filter(({ isExceeded }) => isExceeded).length,
-      quotaUsedRatioMax: Math.max(0, ...ratios),
+      quotas: this.rules.quotas.length,
+      quotasExceeded: this.exceeded.length,
+      quotaUsedRatioMax: this.#usedRatioMax,
     };
+  }
+
+  get #hasReports(): boolean {
+    return this.#shards.hasAllShards ||
+      this.#context.clock.monotonicMs() >= this.#firstReportMs + stragglerMsMax;
+  }
+
+  async #awaitUsage(prefixes: readonly string[], deadlineMs: number): Promise<void> {
+    const { clock, closing } = this.#context;
+    await this.refresh(prefixes);
+    while (!this.isKnown && !this.#hasReports) {
+      if (closing.aborted || clock.monotonicMs() + retryMs >= deadlineMs) return;
+      await clock.sleep(retryMs);
+      await this.refresh(prefixes);
+    }
+    if (this.#awaited.size >= awaitedCountMax) this.#awaited.clear();
+    for (const prefix of this.isKnown ? [] : prefixes) this.#awaited.add(prefix);
   }
 
   #follow(): void {
     const { quotas } = this.#context.cluster.access;
-    if (quotas === this.#quotas || quotas.length + this.#quotas.length === 0) return;
-    this.#quotas = quotas;
-    this.#judge();
-    this.#look();
+    const before = this.rules;
+    if (quotas === before.quotas || quotas.length + before.quotas.length === 0) return;
+    const { changes: { set, removed }, patterns } = this.rules = new QuotaRules(quotas, before);
+    const changed = [...set.map(({ prefix }) => prefix), ...removed];
+    const isExtensive = patterns !== before.patterns || changed.length > judgedPerStep;
+    const hasNewPattern = patterns.some(({ prefix }) =>
+      before.patterns.every((old) => old.prefix !== prefix)
+    );
+    if (before.quotas.length === 0 || hasNewPattern) this.isKnown = false;
+    if (isExtensive) {
+      for (const prefix of this.#uses.keys()) this.#unjudged.add(prefix);
+      for (const prefix of hasNewPattern ? this.#shards.prefixes() : changed) {
+        this.#unjudged.add(prefix);
+      }
+    } else {
+      this.#judge(changed);
+      for (const { prefix } of set) this.#wanted.add(prefix);
+    }
+    this.onChange?.();
+    this.#isRoundDue ||= isExtensive || !this.isKnown || quotas.length === 0;
+    void this.#request();
   }
 
-  #look(): void {
-    this.#timer?.cancel();
-    if (this.#isLooking) return;
-    this.#isLooking = true;
-    this.looked = this.#measure().catch(this.#context.onFatal);
+  /** Resolves after a request to the shards that begins later than this call. Never rejects. */
+  #request(): Promise<void> {
+    const { promise } = this.#next ??= Promise.withResolvers();
+    if (!this.#isAsking) this.#askWhileWanted().catch(this.#context.onFatal);
+    return promise;
   }
 
-  async #measure(): Promise<void> {
-    const { clock, closing } = this.#context;
+  async #askWhileWanted(): Promise<void> {
+    this.#isAsking = true;
     // The caller may be inside the apply loop.
     await Promise.resolve();
+    for (let next; (next = this.#next) !== undefined; next.resolve()) {
+      this.#next = undefined;
+      if (this.#context.closing.aborted) this.#wanted.clear();
+      else await this.#ask();
+    }
+    this.#isAsking = false;
+  }
+
+  async #ask(): Promise<void> {
+    const { clock, closing } = this.#context;
     const startMs = clock.monotonicMs();
-    let asked: readonly Quota[] | undefined;
-    while (asked !== this.#quotas && this.#quotas.length > 0 && !closing.aborted) {
-      asked = this.#quotas;
-      const prefixes = asked.map(({ prefix }) => prefix);
-      const told = await this.#question.ask(prefixes, clock.monotonicMs() + askMsMax);
-      for (const { start, end, sizesBytes } of [...told.values()].flat()) {
-        const byPrefix = new Map(prefixes.map((prefix, place) => [prefix, sizesBytes[place]]));
-        // After a split or a merge it takes the place of others.
-        const others = this.#shards.filter((other) => other.end <= start || end <= other.start);
-        this.#shards = [...others, { start, end, byPrefix }];
-      }
-      this.#judge();
-    }
-    this.#isLooking = false;
-    if (this.#quotas.length === 0) this.#shards = [];
-    if (this.#quotas.length === 0 || closing.aborted) return;
-    const knownCount = this.#shards
-      .filter(({ byPrefix }) => this.#quotas.every(({ prefix }) => byPrefix.has(prefix)))
-      .reduce((sum, { start, end }) => sum + end - start, 0);
-    const leftMs = knownCount < hashCount ? 0 : startMs + everyMs - clock.monotonicMs();
-    this.#timer = clock.setTimer(Math.max(soonMs, leftMs), () => this.#look());
+    const { patterns } = this.rules;
+    const startsRound = this.#isRoundDue;
+    this.#isRoundDue = false;
+    const prefixes = this.#wanted.values().take(askedCountMax).toArray();
+    for (const prefix of prefixes) this.#wanted.delete(prefix);
+    if (startsRound) prefixes.push(...this.#nextRechecked());
+    await this.#judgeChanged();
+    const reports = await this.#reportsFor({ known: this.#shards.known, prefixes, startsRound });
+    for (const report of reports) this.#shards.take(report, this.#unjudged);
+    if (reports.length > 0) this.#firstReportMs = Math.min(this.#firstReportMs, startMs);
+    const isComplete = this.#shards.hasAllShards && this.#shards.hasAllPrefixes;
+    if (isComplete) this.#unjudged = this.#unjudged.union(this.#incomplete);
+    await this.#judgeChanged();
+    const isOff = this.rules.quotas.length === 0;
+    if (isOff) [this.#shards, this.#firstReportMs] = [new ShardUsage(), Infinity];
+    this.isKnown ||= isOff ||
+      (patterns === this.rules.patterns && this.#hasReports && this.#shards.hasAllPrefixes);
+    if (this.isKnown) this.#awaited.clear();
+    this.onChange?.();
+    if (this.#wanted.size > 0 || reports.some(({ hasMore }) => hasMore)) void this.#request();
+    if (!startsRound) return;
+    this.#timer?.cancel();
+    if (isOff || closing.aborted) return;
+    const isSoon = !isComplete || reports.some(({ isBusy }) => isBusy);
+    const leftMs = isSoon ? 0 : startMs + everyMs - clock.monotonicMs();
+    this.#timer = clock.setTimer(Math.max(soonMs, leftMs), () => {
+      this.#isRoundDue = true;
+      void this.#request();
+    });
   }
 
-  #judge(): void {
-    const earlier = new Map(
-      this.uses.filter(isNearlyFull).map((use) => [use.prefix, use.usedBytes]),
-    );
-    const backlogs = new Map(this.uses.map(({ prefix, backlogBytes }) => [prefix, backlogBytes]));
-    this.take(this.#quotas.map((quota) => {
-      const known = this.#shards.filter(({ byPrefix }) => byPrefix.has(quota.prefix));
-      const usedBytes = known
-        .reduce((sum, { byPrefix }) => sum + (byPrefix.get(quota.prefix) ?? 0), 0);
-      const isExceeded = usedBytes > quota.sizeBytesMax;
-      const isComplete = known.reduce((sum, { start, end }) => sum + end - start, 0) === hashCount;
-      const before = backlogs.get(quota.prefix);
-      // A partial measurement would understate the backlog.
-      const lowestBytes = isComplete ? Math.min(usedBytes, before ?? Infinity) : before;
-      return {
-        ...quota,
-        usedBytes,
-        isExceeded,
-        backlogBytes: isExceeded ? lowestBytes : undefined,
-      };
+  async #reportsFor(question: UsageQuestion): Promise<UsageReport[]> {
+    const { clock, node } = this.#context;
+    const deadlineMs = clock.monotonicMs() + askMsMax;
+    if (node.protocol() >= 20) {
+      return [...(await this.#usageQuestion.ask(question, deadlineMs)).values()].flat();
+    }
+    // Release 0.6.0 reports all stored bytes as one number.
+    const prefixes = this.rules.quotas.map(({ prefix }) => prefix);
+    const told = await this.#bytesQuestion.ask(prefixes, deadlineMs);
+    return [...told.values()].flat().map(({ start, end, sizesBytes }) => ({
+      ...{ start, end, meter: `${start}-${end}`, after: 0, sequence: 0 },
+      ...{ isComplete: true, hasMore: false, isBusy: false },
+      rows: prefixes.map((prefix, place) => [prefix, sizesBytes[place], 0]),
     }));
-    // A full prefix that nobody writes gains nothing from further releases.
-    if (this.uses.some((use) => isNearlyFull(use) && use.usedBytes !== earlier.get(use.prefix))) {
-      this.#context.node.releaseHistory?.();
-    }
-    this.onUses?.();
   }
-}
 
-function isNearlyFull({ usedBytes, sizeBytesMax }: QuotaUse): boolean {
-  return usedBytes > nearlyFullRatio * sizeBytesMax;
-}
+  #nextRechecked(): string[] {
+    if (this.#recheckedCount >= this.exceeded.length) this.#recheckedCount = 0;
+    const start = this.#recheckedCount;
+    this.#recheckedCount += recheckedCountMax;
+    return this.exceeded.slice(start, this.#recheckedCount).map(({ prefix }) => prefix);
+  }
 
-function refusalUnder(uses: readonly QuotaUse[]): Quotas["refusalOf"] {
-  const full = uses.map((use) => {
-    const { prefix, usedBytes, backlogBytes = usedBytes } = use;
-    const moveBytesMax = moveFactor * backlogBytes + moveSizeBytes;
-    const admits = {
-      move: usedBytes <= moveBytesMax,
-      renewal: usedBytes <= moveBytesMax + renewalSizeBytes,
-    };
-    return { prefix, admits, error: exceeded(use) };
-  });
-  return full.length === 0 ? undefined : (command) => {
-    const keys = clientPolicyOf(command).quotaKeys(command);
-    const kind = rewriteKindOf(command);
-    return full.find(({ prefix, admits }) =>
-      (kind === undefined || !admits[kind]) && keys.some((key) => key.startsWith(prefix))
-    )?.error;
-  };
-}
+  async #judgeChanged(): Promise<void> {
+    const prefixes = [...this.#unjudged];
+    this.#unjudged.clear();
+    const slices = new Slices(this.#context.clock);
+    for (let start = 0; start < prefixes.length; start += judgedPerStep) {
+      if (start > 0) await slices.next();
+      this.#judge(prefixes.slice(start, start + judgedPerStep));
+    }
+  }
 
-function exceeded({ prefix, sizeBytesMax: limit }: Quota): RequestError {
-  const message = `Cannot write: the prefix ${keyShown(prefix)} exceeds its quota of ` +
-    `${formatSize(limit)}; deletes free space only after the retention period, once ` +
-    "VACUUM has run";
-  return new RequestError("quota_exceeded", message, { ...prefixDetails(prefix), limit });
+  /** Compares the usage of prefixes with their limits. */
+  #judge(prefixes: readonly string[]): void {
+    const set: QuotaUse[] = [];
+    const removed: string[] = [];
+    let needsSpace = false;
+    for (const prefix of prefixes) {
+      const before = this.#uses.get(prefix);
+      const use = this.#nextUse(prefix, before);
+      if (JSON.stringify(use) === JSON.stringify(before)) continue;
+      this.#usedRatioMax = undefined;
+      if (use === undefined) this.#uses.delete(prefix);
+      else this.#uses.set(prefix, use);
+      if (use !== undefined && isExceeded(use)) set.push(use);
+      else if (before !== undefined && isExceeded(before)) removed.push(prefix);
+      // A full prefix that nobody writes gains nothing from further releases.
+      needsSpace ||= use !== undefined &&
+        use.retainedBytes > nearlyFullRatio * retainedFactor * use.sizeBytesMax;
+    }
+    this.exceeded = withChanges(this.exceeded, { set, removed });
+    if (needsSpace) this.#context.node.releaseHistory?.();
+  }
+
+  #nextUse(prefix: string, before: QuotaUse | undefined): QuotaUse | undefined {
+    const total = this.#shards.totalOf(prefix);
+    const floor = total.isComplete ? undefined : before;
+    const liveBytes = Math.max(total.liveBytes, floor?.liveBytes ?? 0);
+    const retainedBytes = Math.max(total.retainedBytes, floor?.retainedBytes ?? 0);
+    const usedBytes = liveBytes + retainedBytes;
+    const use = usedBytes === 0 ? undefined : this.#withLimit(prefix, { liveBytes, retainedBytes });
+    this.#incomplete[use === undefined || total.isComplete ? "delete" : "add"](prefix);
+    if (use === undefined || !isExceeded(use)) return use;
+    // A partial measurement would understate the backlog.
+    const backlogBytes = total.isComplete
+      ? Math.min(usedBytes, before?.backlogBytes ?? Infinity)
+      : before?.backlogBytes;
+    return { ...use, backlogBytes };
+  }
+
+  #withLimit(
+    prefix: string,
+    { liveBytes = 0, retainedBytes = 0 }: Partial<QuotaUse> = {},
+  ): QuotaUse | undefined {
+    const quota = this.rules.quotaOf(prefix);
+    if (quota === undefined) return undefined;
+    const pattern = quota.isPattern && quota.prefix;
+    return { prefix, sizeBytesMax: quota.sizeBytesMax, pattern, liveBytes, retainedBytes };
+  }
 }

@@ -8,13 +8,13 @@ import type { RequestUsage } from "../../telemetry/request_usage.ts";
 import type { RequestTrace } from "../../telemetry/tracing.ts";
 import type { Touched } from "./audit_notes.ts";
 import type { Caller } from "./caller.ts";
-import type { QuotaLimits } from "./quotas.ts";
+import type { CallerQuotas } from "./quota_limits.ts";
 
 /** An authenticated request. */
 export interface RequestView {
   readonly context: WorkerContext;
   readonly caller: Caller;
-  readonly quotas: QuotaLimits;
+  readonly quotas: CallerQuotas;
   readonly usage: RequestUsage;
   readonly trace?: RequestTrace;
   /** On the monotonic clock. */

@@ -110,6 +110,10 @@ export interface NodeView {
   readonly indexFigures: Node["indexFigures"];
   /** Returns the keys for whose locks writes have recently waited on this node. */
   readonly lockWaits: Node["lockWaits"];
+  /** Returns the cluster version whose messages and commands this node may send. */
+  protocol(): number;
+  /** Returns the usage of quotas in the shards that the node leads. */
+  readonly quotaUsage: Node["quotaUsage"];
   /** Returns the bytes of prefixes in the shards that the node leads. */
   readonly prefixBytes: Node["prefixBytes"];
   /** Estimates the space that is freed if the oldest readable version rises from one to another. */

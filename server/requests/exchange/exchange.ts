@@ -18,7 +18,7 @@ import { type Activity, cancelledError } from "../access/activity.ts";
 import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger } from "../access/caller.ts";
 import { unrestrictedFrom } from "../access/history_bounds.ts";
-import type { QuotaLimits } from "../access/quotas.ts";
+import type { CallerQuotas, QuotaLimits } from "../access/quota_limits.ts";
 import type { RequestView } from "../access/request_view.ts";
 import type { AppContext, WorkerContext } from "../context/context.ts";
 import type { MemoryAccount } from "../../transport/etcd_http2/memory.ts";
@@ -452,9 +452,8 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
     return this.#host.memory;
   }
 
-  /** The quotas of all requests. */
-  get quotas(): QuotaLimits {
-    return this.#host.quotas;
+  get quotas(): CallerQuotas {
+    return this.#host.quotas.forCaller(this.caller.rights);
   }
 
   /** The counters of this thread. */

@@ -19,7 +19,7 @@ import { noteRequest, Slots } from "../../../storage/env/mod.ts";
 import { cancelledError } from "../access/activity.ts";
 import { Authenticator } from "../access/authenticator.ts";
 import { PendingLoginError } from "../access/jwt/logins.ts";
-import type { QuotaLimits } from "../access/quotas.ts";
+import type { QuotaLimits } from "../access/quota_limits.ts";
 import { Rates } from "../access/rates.ts";
 import { AdmissionController } from "../admission/controller.ts";
 import { MemoryGuard } from "../admission/memory_guard.ts";

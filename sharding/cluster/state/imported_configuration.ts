@@ -10,7 +10,8 @@ import { type AccessState, tokenCountMax, withLimit, withTokens } from "./access
 import type { MadeToken, TokenLimit } from "./made_token.ts";
 import type { PolicyHandover } from "./archive_state.ts";
 import { type ClusterSettings, clusterSettingsDefault } from "./member.ts";
-import type { Quota } from "./quota_state.ts";
+import { changesBetween, itemOf, type ListChanges, withChanges } from "./prefix_list.ts";
+import { isSameQuota, type Quota } from "./quota_state.ts";
 import type { RetiredToken } from "./retired_tokens.ts";
 
 /** The part of the meta state that is archived. */
@@ -42,6 +43,8 @@ export interface ImportedConfiguration extends Omit<Configuration, "tokens"> {
 export interface ConfigurationImport
   extends Configuration, Pick<ImportedConfiguration, "version" | "tokenVersion"> {
   readonly removedIds: readonly string[];
+  /** The changes since the previous import, in place of `quotas`. From protocol 20. */
+  readonly quotaChanges?: ListChanges<Quota>;
   /** The rate limits that were changed in place. Always present from protocol 20. */
   readonly limits?: readonly TokenLimit[];
 }
@@ -68,7 +71,7 @@ export function withImport(
   protocol?: number,
 ): MergedState {
   const { access, imported } = state;
-  const { version, tokenVersion, settings, quotas, removedIds } = change;
+  const { version, tokenVersion, settings, removedIds } = change;
   if (version < imported.version || tokenVersion < imported.tokenVersion) return state;
   const revoked = new Set([...access.revokedIds ?? [], ...removedIds]);
   let tokens = access.tokens.without(removedIds);
@@ -86,10 +89,11 @@ export function withImport(
     .flatMap((id) => access.tokens.get(id) ?? [])
     .filter(({ limitedAtMicros }) => limitedAtMicros !== undefined);
   const limits = change.limits === undefined ? [] : [...ownLimits, ...change.limits];
-  const sizes = merged(
-    [access.quotas, imported.quotas, quotas]
-      .map((list) => new Map(list.map(({ prefix, sizeBytesMax }) => [prefix, sizeBytesMax]))),
-  );
+  const { set, removed } = change.quotaChanges ??
+    changesBetween(imported.quotas, change.quotas, isSameQuota);
+  const quotas = withChanges(imported.quotas, { set, removed });
+  const isInherited = (prefix: string): boolean =>
+    isSameQuota(itemOf(access.quotas, prefix), itemOf(imported.quotas, prefix));
   const values = merged(
     [state.settings, imported.settings, settings].map((one) => new Map(Object.entries(one))),
   );
@@ -99,7 +103,10 @@ export function withImport(
       ...withTokens(access, limits.reduce(withLimit, tokens)),
       isClosed: access.isClosed || tokens.size > 0,
       revokedIds: [...revoked].slice(-tokenCountMax(protocol)),
-      quotas: sizes.map(([prefix, sizeBytesMax]) => ({ prefix, sizeBytesMax })),
+      quotas: withChanges(access.quotas, {
+        set: set.filter(({ prefix }) => isInherited(prefix)),
+        removed: removed.filter(isInherited),
+      }),
     },
     imported: { version, tokenVersion, settings, quotas, digests },
   };

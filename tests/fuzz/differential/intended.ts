@@ -82,7 +82,7 @@ export const intendedDifferences: readonly Intended[] = [
     reason: "Plans, statistics and sizes are estimates from each shard's files and samples",
     hides: new RegExp(
       "^listKeys.body.(plan|estimated|cost|rivals|examined|matched|statistics|advice|advisedIndex)$|" +
-        "^getStatistics.body$|^start(Vacuum|Analyze).body.result$|Quotas?.body.*used$|" +
+        "^getStatistics.body$|^start(Vacuum|Analyze).body.result$|Quotas?.body.*(used|live|retained)$|" +
         "Index(es)?.body.*(entries|sizeBytes|usedAt)$|body.*progress$",
     ),
   },
@@ -180,6 +180,13 @@ export const intendedDifferences: readonly Intended[] = [
     reason: "0.7.0 stores the attempts of a dead job in its record",
     setups: /previous/,
     erases: /,"finalTryCount":\d+/g,
+  },
+  {
+    reason: "0.7.0 has quotas on patterns, and pages their list",
+    setups: /previous/,
+    hides: /Quotas?\.body.*\.kind$/,
+    omits: ({ operation, query }) =>
+      /Quotas?$/.test(operation) && /"(after|limit)"|\*\//.test(JSON.stringify(query)),
   },
   {
     reason: "Messages may be reworded; programs rely on codes and fields",

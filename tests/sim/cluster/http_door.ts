@@ -82,6 +82,8 @@ export function openDoor(
       reencrypt: (request) => node.reencrypt(request),
       vacuumReport: (request) => node.vacuumReport(request),
       analyze: (prefix) => node.analyze(prefix),
+      protocol: () => node.protocol(),
+      quotaUsage: (question) => node.quotaUsage(question),
       prefixBytes: (prefixes) => node.prefixBytes(prefixes),
       prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
     },

@@ -20,19 +20,19 @@ class Garbage {
 
   constructor({ members }: Site) {
     const [{ node }] = members.values();
-    const [vacuum, prefixBytes] = [node.vacuum.bind(node), node.prefixBytes.bind(node)];
+    const [vacuum, quotaUsage] = [node.vacuum.bind(node), node.quotaUsage.bind(node)];
     node.vacuum = (request) => {
       this.vacuumCount++;
       if (!this.isPinned) this.sizeBytes = 0;
       return vacuum(request);
     };
-    Object.assign(node, {
-      prefixBytes: async (prefixes: string[]) =>
-        (await prefixBytes(prefixes)).map((shard) => ({
-          ...shard,
-          sizesBytes: shard.sizesBytes.map((bytes) => bytes + this.sizeBytes),
-        })),
-    });
+    node.quotaUsage = async (question) =>
+      (await quotaUsage({ ...question, known: {} })).map((report) => ({
+        ...report,
+        rows: report.rows.map((
+          [prefix, live, retained],
+        ) => [prefix, live, retained + this.sizeBytes]),
+      }));
   }
 
   /** Fills a quota on `q/` beyond the allowance of consumers. */

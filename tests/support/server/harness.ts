@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { hashCount, type UsageReport } from "../../../server/node/mod.ts";
 import { settingDefault } from "../../../server/config/settings.ts";
 import { equal } from "node:assert/strict";
 import {
@@ -120,6 +121,12 @@ export function noLinks(work: Partial<LinkAdmin> = {}): LinkAdmin {
   return { list, firstCopyFrom: () => Promise.resolve(undefined), ...orders, ...work };
 }
 
+/** Returns a complete report of a shard's usage. By default the shard has all keys. */
+export function usageReport(rows: UsageReport["rows"], start = 0, end = hashCount): UsageReport {
+  const position = { meter: `${start}-${end}`, after: 0, sequence: 0 };
+  return { start, end, ...position, rows, isComplete: true, hasMore: false, isBusy: false };
+}
+
 /** Returns a node that does nothing, with some of its methods replaced. */
 export function idleNode(work: Partial<NodeView> = {}): NodeView {
   const nothing = () => Promise.resolve({});
@@ -135,6 +142,8 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
       Promise.resolve({ shardCount: 1, keyCount: 0, entryCount: 0, faultCount: 0, faults: [] }),
     lockWaits: () => [],
     indexFigures: () => Promise.resolve([]),
+    protocol: () => 20,
+    quotaUsage: () => Promise.resolve([usageReport([])]),
     prefixBytes: () => Promise.resolve([]),
     checkVacuum() {},
     settings: {

@@ -3,22 +3,33 @@
  *
  * @module
  */
-import { ignore } from "../../../../storage/env/mod.ts";
-import { prefixRange, quotaCountMax, ShardError } from "../../../node/mod.ts";
-import type { Quotas, QuotaUse } from "../../../requests/access/quotas.ts";
+import { ignore, latin1Bytes, latin1Decode } from "../../../../storage/env/mod.ts";
+import { countWildcards, type Quota, quotaCountMax, ShardError } from "../../../node/mod.ts";
+import type { Quotas } from "../../../requests/access/quotas.ts";
 import { parseSize, sizeHint } from "../../../config/values.ts";
 import { RequestError } from "../../../formats/errors.ts";
 import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import { route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
-import { integer, readFields, required, schemaOf, text } from "../../../formats/fields.ts";
-import { prefixDetails } from "../../../formats/keys.ts";
+import {
+  base64,
+  integer,
+  integerText,
+  readFields,
+  required,
+  schemaOf,
+  text,
+  unreadable,
+} from "../../../formats/fields.ts";
 import { prefixSelectionQuery } from "../../../formats/parameters.ts";
 import { described, listSchema, objectSchema, prefixProperties } from "../../../formats/schemas.ts";
 import { selectedPrefix } from "./partitions.ts";
+import { fullestInstances, quotaObject, quotaObjects, quotasUnder } from "./quota_lists.ts";
 
 const path = "/v1/admin/quotas";
 const refreshMsMax = 1_000;
+const pageCountDefault = 256;
+const pageCountMax = 1_000;
 const byteCount = integer(0, Number.MAX_SAFE_INTEGER);
 const quotaFields = {
   bytes: required({
@@ -31,15 +42,26 @@ const quotaFields = {
 };
 const quotaSchema = objectSchema("Quota", {
   ...prefixProperties,
-  bytes: described("integer", "Quota in bytes"),
-  used: described(
-    "integer",
-    "Bytes in one replica of each shard, including old versions; up to 10 s stale",
-  ),
+  kind: {
+    enum: ["prefix", "pattern", "instance"],
+    description:
+      "A pattern shows the usage of its fullest instance. An instance has its limit from a pattern",
+  } as const,
+  bytes: described("integer", "Limit of `live`; `retained` may take twice as much"),
+  used: described("integer", "The sum of `live` and `retained`"),
+  live: described("integer", "Bytes of current values in one replica of each shard"),
+  retained: described("integer", "Bytes of old versions that can still be read"),
   exceeded: described("boolean", "True while writes are refused"),
 });
 
-export const quotasSchema = objectSchema("Quotas", { quotas: listSchema(quotaSchema) });
+export const quotasSchema = objectSchema("Quotas", {
+  quotas: listSchema(quotaSchema),
+  "more?": described("boolean", "True if `limit` has cut the list"),
+  "next?": described(
+    "string",
+    "The `after` of the next page. The instances of a pattern have no pages",
+  ),
+});
 
 /** Routes of quotas. */
 export function quotaRoutes(quotas: Quotas) {
@@ -50,15 +72,27 @@ export function quotaRoutes(quotas: Quotas) {
       operation: "listQuotas",
       traits: traits.dataRead,
       access: "token",
-      summary: "List the quotas of the prefixes that the token can read",
-      query: { prefix: text },
+      summary: "List the quotas that the token can read, or the fullest instances of a pattern",
+      query: { prefix: text, after: base64, limit: integerText(1, pageCountMax) },
       answer: quotasSchema,
-      async handle(exchange, { prefix: start = "" }) {
-        const { rights } = exchange.caller;
-        const shown = (await newestUses(exchange, quotas)).filter(({ prefix }) =>
-          prefix.startsWith(start) && rights.covers("read", prefixRange(prefix))
-        );
-        return exchange.answerObject({ quotas: shown.map(quotaObject) });
+      async handle(exchange, { prefix = "", after: position, limit = pageCountDefault }) {
+        await catchUp(exchange);
+        const after = position && latin1Decode(position, 0, position.length);
+        const selection = { prefix, after, limit, rights: exchange.caller.rights };
+        const pattern = quotas.rules.patterns.find((one) => one.prefix === prefix);
+        if (pattern !== undefined && after !== undefined) {
+          throw unreadable({ parameter: "after" }, "the instances of a pattern have no pages");
+        }
+        const select = () =>
+          pattern ? fullestInstances(quotas, pattern, selection) : quotasUnder(quotas, selection);
+        await quotas.refresh(select().flatMap((one) => one.isPattern ? [] : one.prefix));
+        const listed = select();
+        const more = listed.length > limit;
+        return exchange.answerObject({
+          quotas: quotaObjects(quotas, listed.slice(0, limit)),
+          ...more && { more },
+          ...more && !pattern && { next: latin1Bytes(listed[limit - 1].prefix).toBase64() },
+        });
       },
     }),
     route({
@@ -66,19 +100,23 @@ export function quotaRoutes(quotas: Quotas) {
       path,
       operation: "setQuota",
       traits: traits.dataAdmin,
-      summary: "Set the storage quota of a prefix",
+      summary: "Set the storage quota of a prefix, or of each instance of a pattern",
       query: prefixSelectionQuery,
       body: { title: "QuotaBound", ...schemaOf(quotaFields) },
       answer: quotaSchema,
-      problems: [...writeProblems, "refused"],
+      problems: [...writeProblems, "refused", "upgrading"],
       async handle(exchange, query) {
         const prefix = selectedPrefix(query);
         const { bytes } = readFields(quotaFields, (await exchange.readMessage()).value);
-        await change(exchange, prefix, bytes);
-        const uses = await newestUses(exchange, quotas);
-        const usedBytes = uses.find((use) => use.prefix === prefix)?.usedBytes ?? 0;
-        const use = { prefix, sizeBytesMax: bytes, usedBytes, isExceeded: usedBytes > bytes };
-        return exchange.answerObject(quotaObject(use));
+        const isPattern = checkPattern(exchange, prefix);
+        const quota = { prefix, sizeBytesMax: bytes, isPattern };
+        await change(exchange, quota);
+        await catchUp(exchange);
+        await quotas.refresh(isPattern ? [] : [prefix]);
+        // A concurrent request may have removed it.
+        const [shown = quotaObject({ ...quota, liveBytes: 0, retainedBytes: 0 }, isPattern)] =
+          quotaObjects(quotas, [quota]);
+        return exchange.answerObject(shown);
       },
     }),
     route({
@@ -95,39 +133,48 @@ export function quotaRoutes(quotas: Quotas) {
         const { cluster } = exchange.context;
         await cluster.refreshAccess({ deadlineMs: exchange.deadlineMs });
         const deleted = cluster.access.quotas.some((quota) => quota.prefix === prefix);
-        if (deleted) await change(exchange, prefix, undefined);
-        await newestUses(exchange, quotas);
+        if (deleted) await change(exchange, { prefix });
+        await catchUp(exchange);
+        await quotas.refresh([]);
         return exchange.answerObject({ deleted });
       },
     }),
   ]);
 }
 
-/** Returns the quotas once this node has the last change, and figures for it. Without a leader: as it knows them. */
-async function newestUses(
-  { context: { cluster, clock } }: MainExchange,
-  quotas: Quotas,
-): Promise<readonly QuotaUse[]> {
+/** Waits until this node has the last change of the quotas. Without a leader, it keeps those that it knows. */
+async function catchUp({ context: { cluster, clock } }: MainExchange): Promise<void> {
   const deadlineMs = clock.monotonicMs() + refreshMsMax;
   await cluster.refreshAccess({ deadlineMs }).catch(ignore(ShardError));
-  await quotas.looked;
-  return quotas.uses;
+}
+
+/** Returns whether a new quota's prefix is a pattern. @throws {RequestError} if it cannot be one. */
+function checkPattern({ context }: MainExchange, prefix: string): true | undefined {
+  const count = countWildcards(prefix);
+  if (count === 0) return undefined;
+  if (count > 1) throw unreadable({ parameter: "prefix" }, "only one of its segments can be *");
+  if (context.node.protocol() >= 20) return true;
+  throw upgrading("set a quota on a pattern");
+}
+
+function upgrading(action: string): RequestError {
+  const message = `Cannot ${action} until the upgrade of the cluster is finalized`;
+  return new RequestError("upgrading", message);
 }
 
 async function change(
-  { context: { cluster }, deadlineMs }: MainExchange,
-  prefix: string,
-  sizeBytesMax: number | undefined,
+  { context: { cluster, node }, deadlineMs }: MainExchange,
+  quota: Pick<Quota, "prefix"> & Partial<Quota>,
 ): Promise<void> {
-  const change = { step: "quota", prefix, sizeBytesMax } as const;
+  const change = { step: "quota", ...quota } as const;
   const outcome = await cluster.run({ kind: "access", change }, { deadlineMs });
   if (outcome.isDone) return;
   const message = `Cannot change the quota: ${outcome.reason}`;
-  throw outcome.code === "too_many_quotas"
-    ? new RequestError("invalid_request", message, { limit: quotaCountMax })
-    : new RequestError("refused", message, { reason: outcome.code });
-}
-
-function quotaObject({ prefix, sizeBytesMax, usedBytes, isExceeded }: QuotaUse) {
-  return { ...prefixDetails(prefix), bytes: sizeBytesMax, used: usedBytes, exceeded: isExceeded };
+  if (outcome.code !== "too_many_quotas") {
+    throw new RequestError("refused", message, { reason: outcome.code });
+  }
+  const limit = quotaCountMax(node.protocol(), quota.isPattern);
+  throw node.protocol() < 20
+    ? upgrading(`set more than ${limit} quotas`)
+    : new RequestError("invalid_request", message, { limit });
 }

@@ -201,6 +201,11 @@ async function runPart(
 ): Promise<readonly BatchOperationResult[]> {
   const { deadlineMs, caller, context: { database } } = exchange;
   const { operations, request, positions } = part;
+  const measuring = exchange.quotas.whenKnown(
+    () => operations.flatMap(({ op, key }) => op === "get" || op === "delete" ? [] : key),
+    deadlineMs,
+  );
+  if (measuring !== undefined) await measuring;
   const running = database.batch(operations, {
     deadlineMs,
     writer: caller.id,

@@ -128,7 +128,7 @@ export function clusterSurvey(server: RequestServer) {
         // Only the charts need the failures.
         load: last === undefined ? null : { ...last, failures: undefined },
         disk: disk(),
-        quotas: server.quotas.uses,
+        quotas: server.quotas.exceeded,
       });
       return { ...own, activity: report, credentials: credentialFigures(credentialsInUse(server)) };
     },

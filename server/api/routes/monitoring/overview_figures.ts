@@ -7,7 +7,7 @@
  */
 import type { OwnSettings } from "../../../node/mod.ts";
 import type { ArchiveStatus, JobTrouble } from "../../../node/mod.ts";
-import type { QuotaUse } from "../../../requests/access/quotas.ts";
+import { type QuotaUse, usedRatioOf } from "../../../requests/access/quota_limits.ts";
 import type { CertificateProblem } from "../../../config/certificate_health.ts";
 import type { AppContext, NodeView } from "../../../requests/context/context.ts";
 import type { CredentialExpiry } from "../../../telemetry/credential_expiry.ts";
@@ -86,8 +86,8 @@ export interface NodeFigures extends PeerFigures {
   readonly otherPrimaries?: readonly string[];
   /** The number of exceeded quotas, and the first one. Absent if there is none. */
   readonly exceededQuotas?:
-    & Pick<QuotaUse, "prefix" | "usedBytes" | "sizeBytesMax">
-    & { readonly count: number };
+    & Pick<QuotaUse, "prefix" | "sizeBytesMax">
+    & { readonly count: number; readonly usedBytes: number };
 }
 
 /** How far a standby is behind. */
@@ -127,8 +127,12 @@ export function figuresOf(
     readonly quotas?: readonly QuotaUse[];
   },
 ): NodeFigures {
-  const exceeded = quotas.filter(({ isExceeded }) => isExceeded)
-    .map(({ prefix, usedBytes, sizeBytesMax }) => ({ prefix, usedBytes, sizeBytesMax }));
+  const exceededQuotas = quotas.length === 0 ? undefined : {
+    count: quotas.length,
+    prefix: quotas[0].prefix,
+    sizeBytesMax: quotas[0].sizeBytesMax,
+    usedBytes: Math.round(usedRatioOf(quotas[0]) * Math.max(1, quotas[0].sizeBytesMax)),
+  };
   const awaitedBackup = node.archives.awaitingBackup().at(0);
   const values = cluster.ownSettings?.();
   return {
@@ -167,7 +171,7 @@ export function figuresOf(
     standby: standbyFigures(node),
     switchover: cluster.switchover,
     ...fencingFigures(node),
-    ...exceeded.length > 0 && { exceededQuotas: { ...exceeded[0], count: exceeded.length } },
+    ...exceededQuotas && { exceededQuotas },
     ...peerFigures({ cluster, config, peers }),
   };
 }

@@ -120,6 +120,25 @@ Deno.test("a restore into a cluster takes tokens only on request, and none that 
   }
 });
 
+Deno.test("a standby follows the changes of patterns, and of more quotas than fit in one command", async () => {
+  await using primary = await openPrimary();
+  const prefixOf = (at: number) => `t/${"\x01".repeat(240)}${at}/`;
+  await change(primary, { step: "quota", prefix: "t/*/", sizeBytesMax: 5, isPattern: true });
+  for (let at = 0; at < 30; at++) {
+    await change(primary, { step: "quota", prefix: prefixOf(at), sizeBytesMax: at });
+  }
+  const standby = await openOther(primary, { delayMs: 0 });
+  const quotasOf = ({ node }: SimMember) => JSON.stringify(node.cluster.access.quotas);
+  const isEqual = () => quotasOf(standby) === quotasOf(primary.member());
+  await primary.until(isEqual, 120_000);
+  await change(primary, { step: "quota", prefix: prefixOf(7) });
+  await change(primary, { step: "quota", prefix: "t/*/", sizeBytesMax: 6, isPattern: true });
+  await primary.until(isEqual, 120_000);
+  primary.kill("a");
+  equal(await promote(standby), neverArchived);
+  equal(standby.node.cluster.access.quotas.filter(({ isPattern }) => isPattern).length, 1);
+});
+
 Deno.test("a standby takes no token without a root token", async () => {
   await using primary = await openPrimary();
   const open = await openOther(primary, { delayMs: 0, hasRootToken: false });

@@ -1,11 +1,11 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { appConfig } from "../../../../server/requests/context/context.ts";
-import { hashCount, type ShardBytes } from "../../../../server/node/mod.ts";
+import { hashCount, type UsageQuestion } from "../../../../server/node/mod.ts";
 import { mergeType } from "../../../../server/formats/forms.ts";
 import { fewOf } from "../../../support/share.ts";
 import { placedCluster, unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { clientOf } from "../../../support/server/cluster_client.ts";
-import { harness, idleNode, problem } from "../../../support/server/harness.ts";
+import { harness, idleNode, problem, usageReport } from "../../../support/server/harness.ts";
 import { message, textKey } from "../../api/kv_connect/kv_client.ts";
 import { grant } from "./made_tokens.ts";
 
@@ -20,14 +20,19 @@ function json(body: object, headers: Record<string, string> = {}) {
 
 /** Returns an application whose shards tell the same size for each prefix. */
 function measured(...shards: (readonly [start: number, end: number, sizeBytes: number])[]) {
-  const told = { shards, count: 0 };
-  const prefixBytes = (prefixes: readonly string[]): Promise<ShardBytes[]> => {
-    told.count++;
-    return Promise.resolve(told.shards.map(([start, end, sizeBytes]) => (
-      { start, end, sizesBytes: prefixes.map(() => sizeBytes) }
-    )));
+  const told = { shards, roundCount: 0, protocol: 20 };
+  const quotaUsage = ({ startsRound }: UsageQuestion) => {
+    if (startsRound) told.roundCount++;
+    return Promise.resolve(
+      told.shards.map(([start, end, sizeBytes]) =>
+        usageReport(h.cluster.access.quotas.map(({ prefix }) => [prefix, sizeBytes, 0]), start, end)
+      ),
+    );
   };
-  const h = harness({ tokens: [{ name: "root", token: "r" }] }, idleNode({ prefixBytes }));
+  const prefixBytes = (prefixes: readonly string[]) =>
+    Promise.resolve([{ start: 0, end: hashCount, sizesBytes: prefixes.map(() => 77) }]);
+  const node = idleNode({ quotaUsage, prefixBytes, protocol: () => told.protocol });
+  const h = harness({ tokens: [{ name: "root", token: "r" }] }, node);
   const set = (prefix: string, bytes: unknown) =>
     h.send(
       "PUT",
@@ -49,11 +54,19 @@ Deno.test("Quotas refuses what adds to a full prefix, and lets deletes, reads an
   await h.set("db/", 0);
   deepEqual(
     await (await h.set("a/", "1KiB")).json(),
-    { prefix: "a/", bytes: 1_024, used: 2_000, exceeded: true },
+    {
+      prefix: "a/",
+      kind: "prefix",
+      bytes: 1_024,
+      used: 2_000,
+      live: 2_000,
+      retained: 0,
+      exceeded: true,
+    },
   );
   const { prefix, limit, detail } = await problem(await h.put("a/b/2"), 507, "quota_exceeded");
   deepEqual([prefix, limit], ["a/", 1_024]);
-  match(String(detail), /retention.*VACUUM/);
+  match(String(detail), /2000 bytes live.*delete keys/);
   const mutations = [{ op: "set", key: "b", value: 1 }, { op: "add", key: "a/n", value: 1 }];
   const mutation = message([1, textKey("a")], [2, message([1, "x"], [2, 3])], [3, 1]);
   const refused = [
@@ -133,13 +146,18 @@ Deno.test("Quotas looks every 10 s, keeps the figure of a silent shard, and rest
     h.clock.advance(ms);
     return (await h.list())[0]?.used;
   };
-  deepEqual([await usedAfter(60_000), h.told.count], [undefined, 0]);
+  deepEqual([await usedAfter(60_000), h.told.roundCount], [undefined, 0]);
   await h.set("", 150);
   h.told.shards = [[0, half, 100], [half, hashCount, 60]];
   // One shard has not answered yet.
   deepEqual([await usedAfter(1_000), (await h.put("a")).status], [160, 507]);
   h.told.shards = [[0, half, 90]];
-  deepEqual([await usedAfter(9_000), await usedAfter(1_000)], [160, 150]);
+  const putAfter = async (ms: number) => {
+    h.clock.advance(ms);
+    await h.send("GET", "/metrics", { headers: root });
+    return (await h.put("a")).status;
+  };
+  deepEqual([await putAfter(9_000), await putAfter(1_000), await usedAfter(0)], [507, 200, 150]);
   equal((await h.put("a")).status, 200);
   h.told.shards = [[0, hashCount, 170]];
   equal(await usedAfter(10_000), 170);
@@ -148,16 +166,17 @@ Deno.test("Quotas looks every 10 s, keeps the figure of a silent shard, and rest
       deleted,
     });
   }
-  const { count } = h.told;
+  await h.list();
+  const { roundCount: count } = h.told;
   deepEqual([(await h.put("a")).status, await usedAfter(60_000)], [200, undefined]);
-  equal(h.told.count, count);
+  equal(h.told.roundCount, count);
 });
 
 Deno.test("Quotas: a tenant sees its own and sets none, and wrong ones are refused", async () => {
   const h = measured([0, hashCount, 1]);
   for (const prefix of ["", "a/", "a/%FF", "b/"]) await h.set(prefix, 5);
   const tenant = await grant(h.cluster, { name: "shop" }, { "a/": "admin" });
-  const figures = { bytes: 5, used: 1, exceeded: false };
+  const figures = { kind: "prefix", bytes: 5, used: 1, live: 1, retained: 0, exceeded: false };
   deepEqual(await h.list(tenant), [
     { prefix: "a/", ...figures },
     { prefixBase64: "YS//", ...figures },
@@ -174,12 +193,37 @@ Deno.test("Quotas: a tenant sees its own and sets none, and wrong ones are refus
   }
   await problem(await h.set("c".repeat(257), 1), 400, "invalid_request");
   await problem(await h.send("PUT", path, json({ bytes: 1 }, root)), 400, "invalid_request");
-  for (let count = 4; count < 256; count++) {
-    const change = { step: "quota", prefix: `n${count}`, sizeBytesMax: 1 } as const;
-    await h.cluster.run({ kind: "access", change });
-  }
-  equal((await problem(await h.set("c", 1), 400, "invalid_request")).limit, 256);
+  await problem(await h.set("t/*/*/", 1), 400, "invalid_request");
+  for (let count = 0; count < 64; count++) await h.set(`p${count}/*/`, 1);
+  equal((await problem(await h.set("t/*/", 1), 400, "invalid_request")).limit, 64);
+  const more = Array.from(
+    { length: 20_000 - 4 },
+    (_, at) => ({ prefix: `z${100_000 + at}`, sizeBytesMax: 1 }),
+  );
+  Object.assign(h.cluster, {
+    access: { ...h.cluster.access, quotas: [...h.cluster.access.quotas, ...more] },
+  });
+  equal((await problem(await h.set("c", 1), 400, "invalid_request")).limit, 20_000);
   equal((await h.set("a/", 6)).status, 200);
+  h.closing.abort();
+});
+
+Deno.test("Quotas counts stored bytes, and takes no pattern, before protocol 20", async () => {
+  const h = measured([0, hashCount, 1]);
+  h.told.protocol = 19;
+  equal((await (await h.set("a/", 76)).json()).used, 77);
+  await problem(await h.put("a/1"), 507, "quota_exceeded");
+  await problem(await h.set("t/*/", 1), 503, "upgrading");
+  h.closing.abort();
+});
+
+Deno.test("Quotas shows the usage of a shared prefix only to a token that can read all of it", async () => {
+  const h = measured([0, hashCount, 4_321]);
+  await h.set("t/", 1);
+  const headers = await grant(h.cluster, { name: "shop" }, { "t/shop/": "write" });
+  const refused = await h.send("PUT", "/v1/kv/t/shop/1", { body: "1", headers });
+  doesNotMatch(JSON.stringify(await problem(refused, 507, "quota_exceeded")), /4321|live/);
+  equal((await problem(await h.put("t/shop/1"), 507, "quota_exceeded")).live, 4_321);
   h.closing.abort();
 });
 
@@ -193,7 +237,7 @@ for (const [kind, open] of fewOf(1, Object.entries({ unplacedCluster, placedClus
       const { node } = cluster.member(nodeName);
       return clientOf(cluster, {
         ...{ database: node.database, cluster: node.cluster, peers: node.peers },
-        node: idleNode({ prefixBytes: (prefixes) => node.prefixBytes(prefixes) }),
+        node: idleNode({ quotaUsage: (question) => node.quotaUsage(question) }),
         config: appConfig({ nodeName }),
         closing: closing.signal,
       });
@@ -207,7 +251,7 @@ for (const [kind, open] of fewOf(1, Object.entries({ unplacedCluster, placedClus
       await send("POST", "/v1/batch", named("batch", { operations: sets })),
     ];
     const answers = await repeat();
-    const { used } = (await other("PUT", `${path}?prefix=a/`, json({ bytes: 15_000 }))).body;
+    const { used } = (await other("PUT", `${path}?prefix=a/`, json({ bytes: 7_000 }))).body;
     ok(used > 16_000 && used < 17_000, String(used));
     await cluster.run(500);
     deepEqual(await repeat(), answers);

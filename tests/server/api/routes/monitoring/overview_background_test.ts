@@ -1,8 +1,8 @@
 import { deepEqual, doesNotMatch, equal, match } from "node:assert/strict";
 import type { NodeView } from "../../../../../server/requests/context/context.ts";
-import { hashCount, type JobTrouble } from "../../../../../server/node/mod.ts";
+import { type JobTrouble } from "../../../../../server/node/mod.ts";
 import type { ClusterProblem } from "../../../../../server/api/routes/monitoring/overview_problems.ts";
-import { harness, idleNode } from "../../../../support/server/harness.ts";
+import { harness, idleNode, usageReport } from "../../../../support/server/harness.ts";
 import { listOf, west } from "../../../../support/server/link_view.ts";
 import { grant } from "../../../requests/access/made_tokens.ts";
 
@@ -86,8 +86,7 @@ Deno.test("A paused standby and an unfinished switchover are problems", async ()
 });
 
 Deno.test("An exceeded quota is a problem until it is raised", async () => {
-  const shards = [{ start: 0, end: hashCount, sizesBytes: [2_000] }];
-  using h = serving({ prefixBytes: () => Promise.resolve(shards) });
+  using h = serving({ quotaUsage: () => Promise.resolve([usageReport([["secret/", 2_000, 0]])]) });
   const setQuota = (bytes: number) =>
     h.send("PUT", "/v1/admin/quotas?prefix=secret/", {
       body: JSON.stringify({ bytes }),
