@@ -196,3 +196,16 @@ Deno.test("Deno.serve() still rejects an h2c upgrade with a body", needs("curl")
   equal(await send("--http2-prior-knowledge"), "x200");
   equal(await send("--http2"), "400", "Deno has fixed this: remove the h2c advice from docs/");
 });
+
+Deno.test("Deno.serve() still sends no 100 Continue over HTTP/2", needs("curl"), async () => {
+  const options = { hostname: "127.0.0.1", port: 0, onListen() {} };
+  await using server = Deno.serve(options, async (request) => new Response(await request.text()));
+  const statusesOf = async (flag: string) => {
+    const url = `http://127.0.0.1:${server.addr.port}`;
+    const text = await sh(`curl -si ${flag} -H 'Expect: 100-continue' -d x ${url}`, shell);
+    return text.match(/(?<=^HTTP\S+ )\d+/gm);
+  };
+  const advice = "Deno has fixed this: remove the advice on Expect from docs/";
+  deepEqual(await statusesOf("--http2-prior-knowledge"), ["200"], advice);
+  deepEqual(await statusesOf("--http1.1 --expect100-timeout 60"), ["100", "200"]);
+});

@@ -101,3 +101,18 @@ Deno.test("list, export, watch and conflicts say once on stderr that an answer w
     }
   });
 });
+
+Deno.test("list prints the warning about a mistyped operand, and refuses a foreign cursor", () =>
+  withNode(async (run) => {
+    for (const key of ["a/1", "a/2"]) await run(["put", key, '{"price":"$5"}', "-t", "json"]);
+    for (const query of ["--where price>1", "--where price>1 --count", "--sum price"]) {
+      const { stderr } = await run(["list", "a/", ...query.split(" ")]);
+      match(stderr, /^warning: mistyped_operand: .* price /, query);
+    }
+    const first = await run(["list", "a/", "--where", "price", "--limit", "1", "-o", "json"]);
+    const { cursor } = JSON.parse(first.stdout);
+    for (const prefix of ["a/", ""]) {
+      match((await run(["list", prefix, "--cursor", cursor])).stderr, /different query/);
+    }
+    match((await run(["list", "--cursor", cursor])).stdout, /a\/2/);
+  }));
