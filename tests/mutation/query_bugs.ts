@@ -13,8 +13,8 @@ export const queryBugs: readonly PlantedBug[] = [
   {
     name: "a query shows a second page at another version",
     file: "server/api/routes/keys/query.ts",
-    find: "afterKey: before?.key, snapshot };",
-    replace: "afterKey: before?.key };",
+    find: "isExplained, snapshot, ...start };",
+    replace: "isExplained, ...start };",
     tests: random,
   },
   {
