@@ -145,6 +145,11 @@ export const intendedDifferences: readonly Intended[] = [
     omits: (_, { body }) => newRefusalPattern.test(JSON.stringify(body) ?? ""),
   },
   {
+    reason: "0.6.0 warns of a bare duration even if it refuses the request for another reason",
+    setups: /previous/,
+    hides: /\.warnings\.duration_without_unit$/,
+  },
+  {
     reason: "0.7.0 accepts some names and operands of which 0.6.0 warned, and prints keep with min",
     setups: /previous/,
     hides: /\.warnings\.(mistyped_queue|sql_condition)$|^list(Partitions|Policies)\..*\.keep$/,
