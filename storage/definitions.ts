@@ -23,5 +23,6 @@ export {
   treeOptionsDefault,
 } from "./model/options.ts";
 export { localPartitionNamed, localPartitionOf } from "./model/partition.ts";
-export { endOfPrefix } from "./mvcc/retention.ts";
+export { endOfPrefix, ruleOf, rulesIn } from "./mvcc/retention.ts";
+export { decidingKeys, treePatternOf } from "./mvcc/rule_scopes.ts";
 export * from "./model/prefix_pattern.ts";

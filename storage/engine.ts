@@ -48,6 +48,8 @@ import { isSyncFailure, StorageError } from "./model/errors.ts";
 import { flushOnce } from "./lsm/flush_job.ts";
 import { flushBacklog, isSpillDue, spill, spillOnce } from "./lsm/spill.ts";
 import type { WorkspaceTurn } from "./memtable/workspace.ts";
+import { SstableCursor } from "./reads/sstable_cursor.ts";
+import { type StoredEntryWalk, walkStoredEntries } from "./reads/stored_entries.ts";
 import { type Horizons, indexSpace } from "./model/key_space.ts";
 import { type Lifecycle, repeated } from "./model/lifecycle.ts";
 import { treeOptions, type VacuumOptions } from "./model/options.ts";
@@ -58,6 +60,7 @@ import { expiryOf } from "./mvcc/expiry.ts";
 import {
   checkReadable,
   coveringRule,
+  horizonOf,
   horizonOver,
   ruleOf,
   type TreeRange,
@@ -869,6 +872,18 @@ export class Engine {
     return await vacuumReport(this.#tree, request);
   }
 
+  /** Visits the stored entries of a range, also the dead ones. @throws {StorageError} `corruption`, `io`, `closed`. */
+  async walkStored(walk: StoredEntryWalk): Promise<void> {
+    const { files, memtables, lifecycle, clock } = this.#tree;
+    lifecycle.check();
+    using set = files.current.hold();
+    const sources = [
+      ...memtables.cursors(),
+      ...runsInside(set, walk).map(({ tables }) => new SstableCursor(tables, { fillCache: false })),
+    ];
+    await walkStoredEntries(walk, { sources, clock, check: () => lifecycle.check() });
+  }
+
   /** Estimates how many bytes VACUUM would give back at some horizons: after a flush, or without one. */
   reclaimableBytes(horizons: Horizons, { isAfterFlush = true } = {}): number {
     return this.#compactor.reclaimableBytes(horizons, isAfterFlush ? "applied" : "flushed");
@@ -1012,7 +1027,7 @@ export class Engine {
   #checkEntry(key: string, version: number, found: FoundEntry | undefined): void {
     const { horizons } = this.applied;
     const rule = ruleOf(horizons, key);
-    const horizon = rule?.version ?? horizons.userVersion;
+    const horizon = horizonOf(horizons, key);
     if (version >= horizon) return;
     const isCounted = rule?.countedFrom !== undefined && version >= rule.countedFrom &&
       found !== undefined && this.#isAmongNewest(key, found.version, rule.versionCount);

@@ -142,22 +142,22 @@ export type { RewriteKind } from "./lsm/headroom_allowance.ts";
 export type { RangeUsage, UsageRequest } from "./lsm/range_usage.ts";
 export type { WriteObserver } from "./memtable/memtables.ts";
 export { MemoryBudget } from "./memtable/memory_budget.ts";
+export { dropsOf, dropsOver, hiddenThrough, isPassed, standingDrops } from "./mvcc/drops.ts";
+export * from "./mvcc/floors.ts";
+export * from "./mvcc/rule_scopes.ts";
 export {
-  dropsOf,
-  dropsOver,
-  hiddenThrough,
-  isPassed,
-  standingDrops,
-  withPrefixOf,
-} from "./mvcc/drops.ts";
-export {
+  countStart,
   horizonOf,
   horizonOver,
+  isDeclared,
   largestHorizon,
   nextWatermark,
   noHorizons,
+  ruleHorizonOf,
   ruleOf,
+  rulesIn,
   touchesPrefix,
+  withPrefixOf,
 } from "./mvcc/retention.ts";
 export type { SnapshotHolder } from "./mvcc/snapshot.ts";
 export * from "./mvcc/version_clock.ts";

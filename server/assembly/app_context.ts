@@ -114,6 +114,7 @@ function nodeServices(options: AssembleOptions, inputs: ContextInputs): AppConte
     releaseHistory: () => node.releaseHistory(),
     checkVacuum: () => node.checkVacuum(),
     vacuum: (request) => node.vacuum(request),
+    erase: (erasure) => node.erase(erasure),
     encryption: () => node.encryption(),
     purgeLog: (options) => node.purgeLog(options),
     reencrypt: (request) => node.reencrypt(request),

@@ -12,11 +12,16 @@ export { leaseIdOfEtcd, leaseLimits, sizeKibOf } from "../../sharding/shard/mode
 export {
   ArchiveError,
   archiveKeyIdOf,
+  countWildcards,
+  decidingKeys,
   instanceOf,
   localPartitionNamed,
   localPartitionOf,
   parsePattern,
   partitionUnits,
+  ruleOf,
+  rulesIn,
+  treePatternOf,
 } from "../../storage/definitions.ts";
 export { olderSideError, SwitchoverError } from "../backup/switchover/switchover_steps.ts";
 export { LinkError } from "../links/link_admin.ts";

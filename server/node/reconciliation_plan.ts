@@ -18,6 +18,7 @@ import {
   type Drop,
   type Horizons,
   type IndexScope,
+  isDeclared,
   isPassed,
   mergeCatalogChanges,
   spelledPrefix,
@@ -34,7 +35,7 @@ import {
 } from "../../sharding/shard/model/declarations.ts";
 import { userKeyOf } from "../../sharding/shard/model/key_codec.ts";
 import { linksOf } from "../../sharding/shard/conflicts/settings.ts";
-import { retentionTermOf } from "../backup/standby/step_import.ts";
+import { termOf } from "../../sharding/shard/model/retention_rules.ts";
 
 /** The definitions in one shard. */
 export interface ShardDefinitions extends Pick<Horizons, "rules" | "userVersion"> {
@@ -106,11 +107,11 @@ export function planReconciliation(
     );
   }
 
-  const activeRules = ({ rules }: ShardDefinitions) => rules.filter((rule) => !rule.isRetired);
+  const activeRules = ({ rules }: ShardDefinitions) => rules.filter(isDeclared);
   for (const { any, wanted, found } of compare(activeRules)) {
-    const [prefix, rule] = [userKeyOf(any.prefix), wanted && retentionTermOf(wanted)];
+    const [prefix, rule] = [userKeyOf(any.prefix), wanted && termOf(wanted)];
     if (
-      found.every((one) => JSON.stringify(one && retentionTermOf(one)) === JSON.stringify(rule))
+      found.every((one) => JSON.stringify(one && termOf(one)) === JSON.stringify(rule))
     ) continue;
     const what = rule === undefined ? "removed from" : "set in";
     add(

@@ -66,7 +66,12 @@ export interface ShardParts extends ShardGroup, Pick<RoutedShard, "reads" | "has
   readonly expiry: ExpiryMeter;
   /** Undefined on a node without data. */
   readonly leases: LeaseKeeper | undefined;
-  readonly indexJobs: { readonly builder: IndexBuilder; readonly sweep: JobState };
+  readonly indexJobs: {
+    readonly builder: IndexBuilder;
+    readonly sweep: JobState;
+    /** Runs the command `claim`. */
+    claim(notes: readonly ClaimNote[]): Promise<void>;
+  };
   readonly comparison: StateComparison;
   readonly repair: Repair;
 }
@@ -279,7 +284,7 @@ function openIndexWork(
     met: (error) => repair.met(error),
   });
   opened.defer(() => builder.stop());
-  return { builder, sweep };
+  return { builder, sweep, claim };
 }
 
 function openUpkeep(

@@ -15,7 +15,12 @@ import type {
   RaftGroupStatistics,
 } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import { type BlockCache, type EngineStatistics, type MemoryBudget } from "../../storage/mod.ts";
+import {
+  type BlockCache,
+  type EngineStatistics,
+  isDeclared,
+  type MemoryBudget,
+} from "../../storage/mod.ts";
 import type { ApplyCounts } from "../../sharding/shard/commands/apply.ts";
 import type { Holder } from "../../sharding/shard/api/database.ts";
 import type { ExpiryBacklog, ExpiryCounts } from "../../sharding/shard/replica/expiry_meter.ts";
@@ -329,7 +334,7 @@ function timeStatistics(replicas: readonly ReplicaView[], clock: Clock): TimeSta
       watermarkAgeMs: (closedVersion - (holdingBack?.version ?? closedVersion)) / 1_000,
       watermarkHolderKind: holdingBack?.kind ?? "retention",
       holderCount: holders.filter(({ ageMs }) => ageMs !== undefined).length,
-      ruleCount: replica.horizons.rules.filter(({ isRetired }) => !isRetired).length,
+      ruleCount: replica.horizons.rules.filter(isDeclared).length,
     };
   });
   const oldest = all.reduce((left, right) =>

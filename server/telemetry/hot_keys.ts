@@ -90,6 +90,11 @@ export class HotKeys {
     };
   }
 
+  /** Forgets the keys under a prefix. */
+  forget(prefix: string): void {
+    for (const events of [this.#requests, this.#ranges, this.failedChecks]) events.forget(prefix);
+  }
+
   #draw(): boolean {
     if (--this.#left > 0) return false;
     this.#left = 1 + Math.floor(this.#random() * (2 * gap - 1));

@@ -105,6 +105,11 @@ export class RequestLog {
     };
   }
 
+  /** Removes the slow requests whose shapes name a prefix. */
+  forget(prefix: string): void {
+    this.#slow = this.#slow.filter(({ shape }) => !shape?.includes(prefix));
+  }
+
   /** Empties the log of an HTTP worker, and returns its contents for `add` on the main thread. */
   take(): LoggedRequests {
     const taken = { failures: [...this.#failures.values()], slow: this.#slow };

@@ -101,6 +101,13 @@ export class RequestStatistics {
     return rows.length > rowCountMax ? compacted(rows) : rows;
   }
 
+  /** Removes the rows whose key patterns name a prefix. */
+  forget(prefix: string): void {
+    for (const table of this.#minutes.values()) {
+      for (const id of table.keys()) if (rowName(id)[3].includes(prefix)) table.delete(id);
+    }
+  }
+
   /** Empties the statistics of an HTTP worker, and returns them for `add` on the main thread. */
   take(): Rows {
     const rows = [...this.#minutes.values()].flatMap((table) => [...table]);

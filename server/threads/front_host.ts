@@ -265,6 +265,10 @@ export class FrontHost implements FrontsView {
     await this.#askAll("tell_figures");
   }
 
+  async forget(prefix: string): Promise<void> {
+    await Promise.all([this.#askUrgently("forget", prefix), this.gather()]);
+  }
+
   hot(): Promise<readonly HotNames[]> {
     return this.#askAll("hot");
   }

@@ -183,7 +183,7 @@ export { ReplayedChanges } from "./replayed_changes.ts";
 export type { EntryBatch, ReplayedData } from "./replayed_data.ts";
 export { claimWrites, StandbyIndexes } from "./standby_indexes.ts";
 export { type PartitionKeyRule, ShardMap } from "../shard/model/shard_map.ts";
-export type { RetentionTerm } from "../shard/model/retention_rules.ts";
+export { type RetentionTerm, termOf } from "../shard/model/retention_rules.ts";
 
 // The catalog: indexes, partition rules and links as of a recovery target.
 

@@ -23,18 +23,23 @@ import { buggify, type Clock, ignoring, invariant, Slices } from "../../storage/
 import {
   changeSpace,
   type ContentEntry,
+  countStart,
+  decidingKeys,
   type Engine,
   expirySpace,
-  horizonOf,
   type Horizons,
   indexedKeyOf,
   indexSpace,
+  isDeclared,
+  joinedFloors,
   linkedKeyOf,
   linkSpace,
   lockSpace,
   ReadTask,
   requestSpace,
   type RetentionRule,
+  ruleHorizonOf,
+  ruleOf,
 } from "../../storage/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import { ShardError } from "../shard/model/errors.ts";
@@ -547,19 +552,27 @@ function cut(
 /** Returns the horizons of a tree with the keys of others: no key's lies below what it had. */
 export function joinedHorizons(all: readonly Horizons[]): Horizons {
   const largest = (versionOf: (horizons: Horizons) => number) => Math.max(...all.map(versionOf));
-  const rules = new Map<string, RetentionRule>();
+  const rankOf = (rule: RetentionRule): number => isDeclared(rule) ? 2 : rule.isDerived ? 1 : 0;
+  const byPrefix = new Map<string, RetentionRule>();
   for (const rule of all.flatMap(({ rules }) => rules)) {
-    const { prefix, versionCount } = rule;
     // If the sources differ, a rule stays rather than goes.
-    if (rules.get(prefix)?.isRetired === false) continue;
-    const countedFrom = largest((horizons) => {
-      const own = horizons.rules.find((other) => other.prefix === prefix);
-      const isKept = own?.countedFrom !== undefined && own.versionCount >= versionCount;
-      return isKept ? own.countedFrom : horizonOf(horizons, prefix);
-    });
-    const version = largest((horizons) => horizonOf(horizons, prefix));
-    rules.set(prefix, { ...rule, version, countedFrom });
+    const known = byPrefix.get(rule.prefix);
+    if (known === undefined || rankOf(rule) > rankOf(known)) byPrefix.set(rule.prefix, rule);
   }
+  const joined = [...byPrefix.values()].sort((left, right) => left.prefix < right.prefix ? -1 : 1);
+  const keysOf = Map.groupBy(
+    decidingKeys(all.map(({ rules }) => rules)),
+    (key) => ruleOf({ rules: joined }, key),
+  );
+  const rules = joined.map((rule): RetentionRule => {
+    const over = (versionOf: (horizons: Horizons, key: string) => number): number =>
+      largest((horizons) =>
+        Math.max(0, ...keysOf.get(rule)?.map((key) => versionOf(horizons, key)) ?? [])
+      );
+    const countedFrom = over((horizons, key) => countStart(rule, horizons, key));
+    return { ...rule, version: over(ruleHorizonOf), countedFrom };
+  });
+  const floors = joinedFloors(all.map(({ floors }) => floors));
   const catalog = joinedCatalog(all.map(({ catalog }) => catalog));
   return {
     ...(catalog && { catalog }),
@@ -567,6 +580,7 @@ export function joinedHorizons(all: readonly Horizons[]): Horizons {
     expiryVersion: largest(({ expiryVersion }) => expiryVersion),
     changeVersion: largest(({ changeVersion }) => changeVersion),
     requestVersion: largest(({ requestVersion }) => requestVersion),
-    rules: [...rules.values()].sort((left, right) => left.prefix < right.prefix ? -1 : 1),
+    rules,
+    ...floors && { floors },
   };
 }

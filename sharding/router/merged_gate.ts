@@ -20,7 +20,7 @@
  * @module
  */
 import { buggify, type Clock, coverageMark } from "../../storage/env/mod.ts";
-import { horizonOver, largestHorizon } from "../../storage/mod.ts";
+import { horizonOver, largestHorizon, rulesIn } from "../../storage/mod.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
 import { checkKept, isAbandoned } from "../shard/model/abandoned_span.ts";
 import { untilDeadline } from "../shard/model/deadline_timers.ts";
@@ -215,10 +215,10 @@ export class MergedGate {
   #shortestRetentionMicros(options: GateOptions): number {
     const { horizons: { rules }, retentionMicros } = this.#config.replica;
     if (rules.length === 0) return retentionMicros;
-    const ranges = treeRangesOf(options);
-    const applying = rules.filter(({ prefix, isRetired }) =>
-      !isRetired && ranges.some((range) => hasKeysWithPrefix(range, prefix))
-    );
+    const applying = treeRangesOf(options).flatMap((range) => {
+      const { covering, inside } = rulesIn({ rules }, range);
+      return covering === undefined ? inside : [covering, ...inside];
+    }).filter(({ isRetired }) => !isRetired);
     return Math.min(retentionMicros, ...applying.map((rule) => rule.retentionMicros ?? 0));
   }
 
@@ -299,10 +299,6 @@ export class MergedGate {
 
 function treeRangesOf({ keys, range = {} }: GateOptions): TreeRange[] {
   return (keys?.map((key) => ({ start: key, end: `${key}\0` })) ?? [range]).map(treeRange);
-}
-
-function hasKeysWithPrefix({ start, end }: TreeRange, prefix: string): boolean {
-  return start.startsWith(prefix) || (start < prefix && prefix < end);
 }
 
 function allReached(

@@ -6,11 +6,12 @@
  *
  * @module
  */
-import type {
-  Catalog,
-  Horizons,
-  RetentionRule,
-  SnapshotHolder as TreeHolder,
+import {
+  type Catalog,
+  type Horizons,
+  joinedFloors,
+  type RetentionRule,
+  type SnapshotHolder as TreeHolder,
 } from "../../storage/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../shard/api/database.ts";
@@ -231,8 +232,10 @@ export class MergedReplica implements ReplicaView {
 export function mergedHorizons(all: readonly Horizons[]): Horizons {
   const largest = (numberOf: (horizons: Horizons) => number) => Math.max(...all.map(numberOf));
   const catalog = mergedCatalog(all.map(({ catalog }) => catalog));
+  const floors = joinedFloors(all.map(({ floors }) => floors));
   return {
     ...(catalog && { catalog }),
+    ...(floors && { floors }),
     userVersion: largest(({ userVersion }) => userVersion),
     expiryVersion: largest(({ expiryVersion }) => expiryVersion),
     changeVersion: largest(({ changeVersion }) => changeVersion),

@@ -285,7 +285,15 @@ export class PlacedShards {
     return {
       shards: led.map(({ groupId, group: { term, membership, isChanging }, replica }) => {
         const { closedVersion, abandoned, site } = replica;
-        const horizons = { ...replica.horizons, catalog: replica.horizons.catalog && emptyCatalog };
+        const { catalog, floors, ...rest } = replica.horizons;
+        const horizons = {
+          ...rest,
+          catalog: catalog && emptyCatalog,
+          // There may be thousands. The newest keeps stale reads above all, and the shard refuses the others.
+          ...floors && {
+            floors: [floors.reduce((one, other) => other.version > one.version ? other : one)],
+          },
+        };
         const report = {
           groupId,
           term,

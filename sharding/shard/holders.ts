@@ -4,8 +4,10 @@
  *
  * @module
  */
-import type { Holder, RetentionTerm, RetentionView, SnapshotHolder } from "./api/database.ts";
+import { isDeclared, parsePattern } from "../../storage/mod.ts";
+import type { Holder, RetentionView, SnapshotHolder } from "./api/database.ts";
 import { userKeyOf } from "./model/key_codec.ts";
+import { termOf } from "./model/retention_rules.ts";
 import type { KeptHistory } from "./replica/horizon_drawing.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
 
@@ -77,15 +79,10 @@ export function retentionOf(replica: ReplicaView): RetentionView {
   return {
     retentionMicros,
     oldestVersion: watermark,
-    rules: horizons.rules.filter((rule) => !rule.isRetired).map((rule) => {
-      const term: RetentionTerm = rule.versionCount > 0
-        ? { kind: "versions", versionCount: rule.versionCount }
-        : { kind: "duration", retentionMicros: rule.retentionMicros ?? 0 };
-      return {
-        prefix: userKeyOf(rule.prefix),
-        term,
-        oldestVersion: rule.version,
-      };
+    rules: horizons.rules.filter(isDeclared).map((rule) => {
+      const prefix = userKeyOf(rule.prefix);
+      const pattern = rule.pattern && parsePattern(prefix);
+      return { prefix, ...pattern && { pattern }, term: termOf(rule), oldestVersion: rule.version };
     }),
   };
 }

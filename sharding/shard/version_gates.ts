@@ -27,6 +27,9 @@ export function commandGate(command: Command, mark: Mark): ShardError | undefine
   if (command.kind === "declare" && tailOf(command.declaration) !== undefined) {
     return upgrading("an index on a pattern");
   }
+  if (command.kind === "retention" && command.rule?.isPattern) {
+    return upgrading("a retention rule on a pattern");
+  }
   const isNew = command.kind === "declare"
     ? command.declaration.action === "create_index" && ignoresCase(command.declaration)
     : command.kind === "transaction" &&

@@ -31,9 +31,9 @@ import {
   mayLieOver,
 } from "../mvcc/drops.ts";
 import {
-  coveringRule,
   endOfPrefix,
   largestHorizon,
+  rulesIn,
   touchesPrefix,
   type TreeRange,
 } from "../mvcc/retention.ts";
@@ -203,11 +203,8 @@ function rulesOver(range: TreeRange & { end: string }, horizons: Horizons): Gove
       [range.start[0], range.end[0]].includes(linkSpace);
     return touchesPrefix(range, linkSpace) && isInUse ? [watermark] : [];
   }
-  const outer = coveringRule(horizons, range) ?? watermark;
-  const inside = horizons.rules.filter(({ prefix }) =>
-    prefix.length > outer.prefix.length && touchesPrefix(range, prefix)
-  );
-  return [outer, ...inside];
+  const { covering = watermark, inside } = rulesIn(horizons, range);
+  return [covering, ...inside];
 }
 
 function areRulesAlike({ rules }: Horizons, { rules: others }: Horizons): boolean {

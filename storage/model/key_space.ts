@@ -37,7 +37,8 @@
  * @module
  */
 import { latin1Prepend } from "../env/mod.ts";
-import type { Catalog } from "./catalog.ts";
+import type { Catalog, Drop } from "./catalog.ts";
+import type { PrefixPattern } from "./prefix_pattern.ts";
 
 /** The tag of what a piece of an archive's log says of itself. Never in a tree. */
 export const archiveSpace = "a";
@@ -82,6 +83,10 @@ export const requestMemoryMicros = 600_000_000;
 export interface RetentionRule {
   /** The tag of user keys, then the first bytes of the keys. */
   readonly prefix: string;
+  /** Set if the prefix is a pattern. From peer protocol 20. */
+  readonly pattern?: PrefixPattern;
+  /** Set if nobody declared it: it has the term of a pattern, for keys whose horizon differs from the pattern's. */
+  readonly isDerived?: true;
   /** Of a rule by time: the age up to which versions stay readable, in microseconds. */
   readonly retentionMicros: number | undefined;
   /** Of a rule that counts: the number of newest versions to keep of each key; else 0. */
@@ -108,6 +113,8 @@ export interface Horizons {
   readonly rules: readonly RetentionRule[];
   readonly changeVersion: number;
   readonly requestVersion: number;
+  /** The drops whose keys are erased (`mvcc/floors.ts`); left out without any. From peer protocol 20. */
+  readonly floors?: readonly Drop[];
   /** Left out until something is declared. */
   readonly catalog?: Catalog;
 }

@@ -9,6 +9,8 @@
  *           form 0, by time: retention in microseconds varint
  *           form 1, counts:  versions varint, counted from varint
  *           form 2, retired: nothing
+ *           + 64 for a pattern, + 128 for a derived rule
+ *           floors count as rules, and follow them: prefix | form 63 | version
  *           a catalog counts as one more rule, the last: no prefix | form 3 | 0 | see catalog.ts
  * machine:  length varint, bytes
  * ```
@@ -17,6 +19,7 @@
  */
 import {
   decodeCatalog,
+  type Drop,
   encodeCatalog,
   hasArrayPathIndexes,
   hasCompoundUnique,
@@ -29,6 +32,7 @@ import type { ByteReader, ByteWriter } from "../env/mod.ts";
 import { invariant, MalformedBytesError, UnknownFormatError } from "../env/mod.ts";
 import { type Horizons, type RetentionRule, userSpace } from "../model/key_space.ts";
 import { checkHorizonsFollow, checkRules, noHorizons } from "./retention.ts";
+import { treePatternOf } from "./rule_scopes.ts";
 
 /** The state as of one applied entry. */
 export interface AppliedState {
@@ -66,6 +70,10 @@ const formCatalogWithCompoundUnique = 6;
 const formCatalogWithArrayPaths = 7;
 const formCatalogWithWholeValues = 8;
 const formCatalogWithPatterns = 9;
+// From peer protocol 20.
+const formFloor = 63;
+const patternFlag = 64;
+const derivedFlag = 128;
 
 export function encodeAppliedState(state: AppliedState, out: ByteWriter): void {
   invariant(
@@ -86,24 +94,30 @@ export function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
   out.varint(horizons.expiryVersion);
   out.varint(horizons.changeVersion);
   out.varint(horizons.requestVersion);
-  const { catalog } = horizons;
-  out.varint(horizons.rules.length + (catalog === undefined ? 0 : 1));
+  const { catalog, floors = [] } = horizons;
+  out.varint(horizons.rules.length + floors.length + (catalog === undefined ? 0 : 1));
   for (const rule of horizons.rules) {
     out.latin1Prefixed(rule.prefix);
+    const flags = (rule.pattern ? patternFlag : 0) | (rule.isDerived ? derivedFlag : 0);
     if (rule.isRetired) {
-      out.u8(formRetired);
+      out.u8(formRetired | flags);
       out.varint(rule.version);
     } else if (rule.retentionMicros !== undefined) {
-      out.u8(formTimed);
+      out.u8(formTimed | flags);
       out.varint(rule.version);
       out.varint(rule.retentionMicros);
     } else {
-      out.u8(formCounting);
+      out.u8(formCounting | flags);
       out.varint(rule.version);
       out.varint(rule.versionCount);
       // Without `countedFrom` nothing below the horizon can be read.
       out.varint(rule.countedFrom ?? rule.version);
     }
+  }
+  for (const { prefix, version } of floors) {
+    out.latin1Prefixed(prefix);
+    out.u8(formFloor);
+    out.varint(version);
   }
   if (catalog === undefined) return;
   // So an older program says that it does not know the form.
@@ -138,7 +152,15 @@ export function decodeHorizons(reader: ByteReader): Horizons {
   const changeVersion = reader.varint();
   const requestVersion = reader.varint();
   const rules: RetentionRule[] = [];
-  const horizons = { userVersion, expiryVersion, rules, changeVersion, requestVersion };
+  const floors: Drop[] = [];
+  const horizons = (): Horizons => ({
+    userVersion,
+    expiryVersion,
+    rules,
+    changeVersion,
+    requestVersion,
+    ...floors.length > 0 && { floors },
+  });
   // A rule takes several bytes, so a wrong count ends where the bytes do.
   for (let count = reader.varint(); count > 0; count--) {
     const head = { prefix: reader.latin1Prefixed(), form: reader.u8(), version: reader.varint() };
@@ -152,29 +174,33 @@ export function decodeHorizons(reader: ByteReader): Horizons {
         formCatalogWithWholeValues,
         formCatalogWithPatterns,
       ].includes(head.form);
-    if (isCatalog) return { ...horizons, catalog: decodeCatalog(reader) };
-    const rule = decodeRule(reader, head);
-    const isOrdered = rules.length === 0 || rules[rules.length - 1].prefix < rule.prefix;
-    if (!isOrdered || rule.prefix[0] !== userSpace) {
-      throw new MalformedBytesError(`A rule is out of order: ${JSON.stringify(rule.prefix)}`);
+    if (isCatalog) return { ...horizons(), catalog: decodeCatalog(reader) };
+    const { prefix, version } = head;
+    const previous = (head.form === formFloor ? floors : rules).at(-1)?.prefix ?? "";
+    if (head.form === formFloor) floors.push({ prefix, version });
+    else rules.push(decodeRule(reader, head));
+    if (previous >= prefix || prefix[0] !== userSpace) {
+      throw new MalformedBytesError(`A rule is out of order: ${JSON.stringify(prefix)}`);
     }
-    rules.push(rule);
   }
-  return horizons;
+  return horizons();
 }
 
 function decodeRule(
   reader: ByteReader,
   { prefix, form, version }: { prefix: string; form: number; version: number },
 ): RetentionRule {
+  const pattern = (form & patternFlag) === 0 ? undefined : treePatternOf(prefix);
   const nothing = {
     prefix,
+    ...pattern && { pattern },
+    ...(form & derivedFlag) !== 0 && { isDerived: true as const },
     retentionMicros: undefined,
     versionCount: 0,
     isRetired: false,
     version,
   };
-  switch (form) {
+  switch (form & ~derivedFlag & ~(pattern ? patternFlag : 0)) {
     case formTimed:
       return { ...nothing, retentionMicros: reader.varint() };
     case formCounting: {

@@ -43,7 +43,7 @@ import {
 } from "../model/key_space.ts";
 import { dropsOf, hiddenThrough } from "./drops.ts";
 import { dueOf } from "./expiry.ts";
-import { ruleOf } from "./retention.ts";
+import { floorOf, ruleOf } from "./retention.ts";
 
 /** A range of tree keys that includes both ends. */
 export interface KeyRange {
@@ -114,10 +114,11 @@ export class Collector {
 
   #begin(key: string): void {
     const isEntry = key[0] === indexSpace;
-    const hasOwner = isEntry && this.#horizons.rules.length > 0;
-    const rule = ruleOf(this.#horizons, hasOwner ? keyOfOwner(key) : key);
+    const { rules, floors, userVersion } = this.#horizons;
+    const owner = isEntry && (rules.length > 0 || floors !== undefined) ? keyOfOwner(key) : key;
+    const rule = ruleOf(this.#horizons, owner);
     this.#key = key;
-    this.#horizon = rule?.version ?? this.#horizons.userVersion;
+    this.#horizon = Math.max(rule?.version ?? userVersion, floorOf(this.#horizons, owner));
     if (key[0] === lockSpace) this.#horizon = versionMax;
     this.#keptCount = isEntry ? 1 : Math.max(1, rule?.versionCount ?? 1);
     this.#hiddenVersion = hiddenThrough(dropsOf(this.#horizons), key, this.#horizon);

@@ -24,7 +24,14 @@ import {
   keyOfOwner,
   userSpace,
 } from "../model/key_space.ts";
-import { countAtOrBefore, horizonOf, touchesPrefix, type TreeRange } from "./retention.ts";
+import {
+  countAtOrBefore,
+  endOfPrefix,
+  rulesIn,
+  touchesPrefix,
+  type TreeRange,
+  withPrefixOf,
+} from "./retention.ts";
 
 /** The keys of a table, with both ends, and their newest version. */
 export interface KeySpan {
@@ -48,7 +55,7 @@ export function dropsOf({ catalog }: Horizons): readonly Drop[] {
   return catalog?.drops ?? noDrops;
 }
 
-/** Tells whether the watermark, and the horizons of all keys under a drop, have reached it. */
+/** Tells whether the watermark, and the rules of all keys under a drop, have reached it. Floors do not count. */
 export function isPassed(
   { prefix, version }: Drop,
   horizons: Pick<Horizons, "userVersion" | "rules">,
@@ -56,8 +63,9 @@ export function isPassed(
   if (version > horizons.userVersion) return false;
   // The catalog has forgotten the prefix of a dropped index.
   const keys = prefix[0] === indexSpace ? userSpace : prefix;
-  return version <= horizonOf(horizons, keys) &&
-    horizons.rules.every((rule) => version <= rule.version || !rule.prefix.startsWith(keys));
+  const { covering, inside } = rulesIn(horizons, { start: keys, end: endOfPrefix(keys) });
+  return version <= (covering?.version ?? version) &&
+    inside.every((rule) => version <= rule.version);
 }
 
 /** Returns the drops that are not passed. These are the same on all replicas. */
@@ -133,27 +141,6 @@ function unsortedDropsOver(drops: readonly Drop[], treeKey: string): Drop[] {
   const found = withPrefixOf(drops, treeKey);
   if (treeKey[0] === indexSpace) {
     found.push(...withPrefixOf(drops, keyOfOwner(treeKey)));
-  }
-  return found;
-}
-
-/** Returns the drops, or other items sorted by prefix, whose prefix a key begins with, in reverse order. */
-export function withPrefixOf<Item extends { readonly prefix: string }>(
-  drops: readonly Item[],
-  key: string,
-): Item[] {
-  const found: Item[] = [];
-  for (let slot = countAtOrBefore(drops, key) - 1; slot >= 0;) {
-    const { prefix } = drops[slot];
-    if (key.startsWith(prefix)) {
-      // A prefix that is dropped repeatedly has many drops in a row.
-      do found.push(drops[slot--]); while (slot >= 0 && drops[slot].prefix === prefix);
-      continue;
-    }
-    // A prefix of the key that comes before this one is a prefix of both.
-    let length = 0;
-    while (key.charCodeAt(length) === prefix.charCodeAt(length)) length++;
-    slot = countAtOrBefore(drops, key.slice(0, length)) - 1;
   }
   return found;
 }

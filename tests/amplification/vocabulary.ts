@@ -94,6 +94,7 @@ export const vocabulary: Readonly<Record<string, Word>> = {
   "rights prefix": ({ dataset, position }) => `${dataset.prefix}${position}/`,
   "getTenant prefix": () => "t/gone/",
   "removeTenant prefix": () => "t/gone/",
+  "eraseTenant prefix": () => "t/gone/",
   "dropPartition prefix": ({ known }) => known.partitioned,
   "setPartitions prefix": () => "log/",
   "removePartitions prefix": ({ known }) => known.partitioned,

@@ -8,7 +8,13 @@
 import type { Caller } from "../../requests/access/caller.ts";
 import { openVisibleWatch } from "../../requests/access/history_bounds.ts";
 import type { AppContext } from "../../requests/context/context.ts";
-import { ShardError, type Watch, type WatchEvent, type WatchRequest } from "../../node/mod.ts";
+import {
+  rulesIn,
+  ShardError,
+  type Watch,
+  type WatchEvent,
+  type WatchRequest,
+} from "../../node/mod.ts";
 import { callMsDefault } from "./call.ts";
 import { compactedRevision, currentRevision } from "./snapshot.ts";
 
@@ -152,9 +158,8 @@ export class Watcher {
   #retention(): { oldestVersion: number; periodMicros: number } {
     const { start = "", end } = this.#request.range;
     const { rules, oldestVersion, retentionMicros } = this.#context.database.retention();
-    const own = rules.filter(({ prefix }) =>
-      (end === undefined || prefix < end) && (start <= prefix || start.startsWith(prefix))
-    );
+    const { covering, inside } = rulesIn({ rules }, { start, end });
+    const own = covering === undefined ? inside : [covering, ...inside];
     const periods = own.map(({ term }) => term.kind === "duration" ? term.retentionMicros : 0);
     return {
       oldestVersion: Math.max(oldestVersion, ...own.map((rule) => rule.oldestVersion)),

@@ -110,6 +110,10 @@ export const maintenanceExamples: Examples = {
     url: "/v1/admin/tenant?prefix=t/acme/",
     response: { ...tenant, versionstamp: "0006639c0fbcbcb80000", leaseCount: 0, missingNodes: [] },
   },
+  eraseTenant: {
+    url: "/v1/admin/tenant/erase?prefix=t/acme/",
+    response: startedJob("erasure", { prefix: "t/acme/", versionstamp: "0006639c0fbcbcb80000" }),
+  },
   setRetention: {
     url: "/v1/admin/retention?prefix=city/",
     body: { retention: "1d" },

@@ -5,6 +5,7 @@
  */
 import {
   EntryKind,
+  isDeclared,
   type RetentionRule,
   type Segment,
   writeLogSegment,
@@ -82,8 +83,9 @@ export async function encodePart(
 
 /** Omits the rules' VACUUM horizons, which keep advancing, so that two archivers encode a span identically. */
 function withoutHorizons(rules: readonly RetentionRule[]): readonly RetentionRule[] {
-  return rules.filter(({ isRetired }) => !isRetired).map((rule) => ({
+  return rules.filter(isDeclared).map((rule) => ({
     prefix: rule.prefix,
+    ...rule.pattern && { pattern: rule.pattern },
     retentionMicros: rule.retentionMicros,
     versionCount: rule.versionCount,
     isRetired: false,

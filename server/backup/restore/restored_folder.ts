@@ -26,6 +26,7 @@ import {
   ignoreArchiveError,
   indexedKeyOf,
   indexSpace,
+  isDeclared,
   newestEndOf,
   type ObjectStore,
   openScratch,
@@ -313,8 +314,8 @@ function appliedAt(
     changeVersion: version,
     requestVersion: version,
     ...catalog && { catalog },
-    // A retired rule only remembers its horizon, and now all keys have the same one.
-    rules: rules.filter(({ isRetired }) => !isRetired)
+    // A retired or derived rule only remembers its horizon, and now all keys have the same one.
+    rules: rules.filter(isDeclared)
       .map((rule) => ({
         ...rule,
         version,

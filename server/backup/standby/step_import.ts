@@ -21,6 +21,7 @@ import {
   type FetchedRoute,
   getTimelineRecord,
   isBaseBackup,
+  isDeclared,
   type RetentionRule,
   timelineOf,
 } from "../../../storage/mod.ts";
@@ -37,6 +38,7 @@ import {
   runWhenAdmitted,
   shardCallMsMax,
   shortened,
+  termOf,
   treeKeyOf,
   userKeyOf,
 } from "../../../sharding/backup/mod.ts";
@@ -194,15 +196,7 @@ export class StepImport {
 
 /** Returns the terms of the rules that are in force, by prefix. */
 function activeTerms(rules: readonly RetentionRule[]): Map<string, RetentionTerm> {
-  const active = rules.filter(({ isRetired }) => !isRetired);
-  return new Map(active.map((rule) => [rule.prefix, retentionTermOf(rule)]));
-}
-
-/** Converts a stored retention rule to the form that the `retention` command takes. */
-export function retentionTermOf({ retentionMicros, versionCount }: RetentionRule): RetentionTerm {
-  return retentionMicros === undefined
-    ? { kind: "versions", versionCount }
-    : { kind: "duration", retentionMicros };
+  return new Map(rules.filter(isDeclared).map((rule) => [rule.prefix, termOf(rule)]));
 }
 
 /** Returns the version above which a route has only log segments, of about `sizeBytesMax` at most; 0 for all of it. */

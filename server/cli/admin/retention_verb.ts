@@ -5,6 +5,7 @@
  */
 import type { Command } from "commander";
 import { durationHint, parseDurationMs } from "../../formats/durations.ts";
+import { decidingKeys, ruleOf, treePatternOf } from "../../node/definitions.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { prefixBase64Help, prefixPath, prefixShown, prefixText } from "../support/key_argument.ts";
@@ -20,6 +21,13 @@ import type { Retention } from "../support/responses.ts";
 import { confirmLoss } from "../support/confirmation.ts";
 
 type Rule = Partial<Omit<Retention["rules"][number], symbol>>;
+
+/** A rule with its prefix as a tree key, in which form the server's functions compare rules. */
+interface ScopedRule {
+  readonly prefix: string;
+  readonly pattern: ReturnType<typeof treePatternOf>;
+  readonly rule: Rule;
+}
 
 interface ChangeOptions extends KeyVerbOptions {
   readonly yes?: boolean;
@@ -39,11 +47,15 @@ export function defineRetention(command: Command, io: CliIo): void {
   const set = command
     .command("set")
     .description("set the retention rule for a prefix")
-    .argument("<prefix>", "key prefix; the longest matching prefix applies")
+    .argument("<prefix>", "key prefix, or a pattern with one segment *; the longest match applies")
     .argument("<retention>", "a duration such as 1m, or versions=N for the newest N of each key")
     .option("--key-base64", prefixBase64Help)
     .option("-y, --yes", yesHelp);
-  withServer(set, ["retention set audit/ 30d", "retention set counter/ versions=5"]);
+  withServer(set, [
+    "retention set audit/ 30d",
+    "retention set counter/ versions=5",
+    "retention set 't/*/audit/' 90d",
+  ]);
   set.action((prefix: string, term: string, options: ChangeOptions) =>
     runSet(io, { prefix, term }, options)
   );
@@ -120,20 +132,34 @@ async function confirmShortening(
   if (options.yes === true) return;
   const { rules = [], ...node } = await clientOf(io, options).json<Retention>(route);
   const prefix = prefixText(given.prefix, options.keyBase64);
-  const textOf = (rule: Rule): string =>
-    prefixText(rule.prefix ?? rule.prefixBase64, rule.prefix === undefined);
-  const [rule, outer = node]: Rule[] = rules.filter((rule) => prefix.startsWith(textOf(rule)))
-    .toSorted((left, right) => textOf(right).length - textOf(left).length);
-  if (given.term === undefined && (rule === undefined || textOf(rule) !== prefix)) return;
-  const current: Rule = rule ?? node;
-  const next = given.term ?? outer;
-  const keepsAll = current.versions === undefined
+  const current = rules.map((rule): ScopedRule => {
+    const text = prefixText(rule.prefix ?? rule.prefixBase64, rule.prefix === undefined);
+    return scoped(text, rule);
+  });
+  const changed = scoped(prefix, { ...given.term, pattern: true });
+  const next = current.filter((rule) => rule.prefix !== changed.prefix)
+    .concat(given.term === undefined ? [] : changed);
+  for (const list of [current, next]) {
+    list.sort((left, right) => left.prefix < right.prefix ? -1 : 1);
+  }
+  for (const key of decidingKeys([current, next])) {
+    const [before, after] = [current, next].map((rules) => ruleOf({ rules }, key)?.rule);
+    if (keepsAll(after ?? node, before ?? node)) continue;
+    const keeper = before === undefined
+      ? `the default of ${node.retention}`
+      : `the rule for ${prefixShown(before)}`;
+    return confirmLoss(io, `This deletes old versions that ${keeper} has kept`);
+  }
+}
+
+function scoped(text: string, rule: Rule): ScopedRule {
+  const prefix = `k${text}`;
+  return { prefix, pattern: rule.pattern === true ? treePatternOf(prefix) : undefined, rule };
+}
+
+function keepsAll(next: Rule, current: Rule): boolean {
+  return current.versions === undefined
     ? (parseDurationMs(next.retention ?? "") ?? 0) >=
       (parseDurationMs(current.retention ?? "") ?? 0)
     : (next.versions ?? 0) >= current.versions;
-  if (keepsAll) return;
-  const keeper = rule === undefined
-    ? `the default of ${node.retention}`
-    : `the rule for ${prefixShown(rule)}`;
-  confirmLoss(io, `This deletes old versions that ${keeper} has kept`);
 }

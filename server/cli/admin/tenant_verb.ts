@@ -1,10 +1,13 @@
 /**
- * `ankylo tenant`: removes a tenant.
+ * `ankylo tenant`: removes a tenant, and erases its data.
  *
  * @module
  */
 import type { Command } from "commander";
+import type { Remnant } from "../../api/routes/tenants/erasure.ts";
 import type { CliIo } from "../cli_io.ts";
+import { CliError, exitCodes } from "../support/cli_error.ts";
+import { runJob } from "../support/job_follower.ts";
 import { confirmDeletion, requireYesInScript, yesHelp } from "../support/confirmation.ts";
 import { keyBytes, prefixBase64Help, prefixPath, prefixShown } from "../support/key_argument.ts";
 import { counted, printJson, visible } from "../support/output.ts";
@@ -18,8 +21,11 @@ import {
 } from "../support/verb_options.ts";
 
 interface RemoveOptions extends KeyVerbOptions {
+  readonly erase?: boolean;
   readonly yes?: boolean;
 }
+
+type Removed = RemovedTenant & { readonly remnants?: readonly Remnant[] };
 
 const route = "/v1/admin/tenant";
 
@@ -29,9 +35,13 @@ export function defineTenant(command: Command, io: CliIo): void {
     .command("remove")
     .description("remove the keys, jobs, tokens, leases and rules of a tenant")
     .argument("<prefix>", "the tenant's prefix, which ends with / or :")
+    .option(
+      "--erase",
+      "also erase its history from all nodes; exits with 3 and lists what still keeps its data, if anything does",
+    )
     .option("--key-base64", prefixBase64Help)
     .option("-y, --yes", yesHelp);
-  withServer(remove, ["tenant remove t/acme/ --yes"]);
+  withServer(remove, ["tenant remove t/acme/ --yes", "tenant remove t/acme/ --erase"]);
   remove.action((prefix: string, options: RemoveOptions) => runRemove(io, prefix, options));
 }
 
@@ -45,11 +55,30 @@ async function runRemove(io: CliIo, prefix: string, options: RemoveOptions): Pro
     const { count } = await countRange(io, client, range);
     io.writeError(partsText(tenant, "will be "));
     const name = visible(prefixShown(tenant));
-    confirmDeletion(io, `the tenant ${name} with ${counted(count, "key")}`, "Removal");
+    const history = options.erase === true ? " and all history" : "";
+    confirmDeletion(io, `the tenant ${name} with ${counted(count, "key")}${history}`, "Removal");
   }
-  const removed = await client.json<RemovedTenant>(path, { method: "DELETE" });
-  await (options.output === "json" ? printJson(io, removed) : io.write(removalText(removed)));
+  const removed: Removed = options.erase === true
+    ? await runJob<Removed>(io, client, {
+      path: prefixPath(`${route}/erase`, prefix, options),
+      name: "erasure",
+    })
+    : await client.json<RemovedTenant>(path, { method: "DELETE" });
+  const { remnants } = removed;
+  if (options.output === "json") await printJson(io, removed);
+  else await io.write(removalText(removed) + (remnants ? erasureText(remnants) : ""));
   warnOfAccess(io, removed);
+  if (remnants === undefined || remnants.length === 0) return;
+  const kinds = [...new Set(remnants.map(({ kind }) => kind))].join(", ");
+  const message = `The tenant is removed, but some of its data remains: ${kinds}`;
+  throw new CliError("erasure_incomplete", message, { exitCode: exitCodes.incomplete });
+}
+
+function erasureText(remnants: readonly Remnant[]): string {
+  if (remnants.length === 0) return "erased from all nodes\n";
+  return remnants.map(({ kind, names, reason }) =>
+    `remains: ${kind} (${visible(names.join(", "))}): ${reason}\n`
+  ).join("");
 }
 
 function partsText({ tokens, rules }: Pick<Tenant, "tokens" | "rules">, tense = ""): string {

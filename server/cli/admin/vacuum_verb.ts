@@ -17,6 +17,7 @@ import {
   printPairs,
   printTable,
   sizeText,
+  visible,
 } from "../support/output.ts";
 import { clientOf, type KeyVerbOptions, size, withServer } from "../support/verb_options.ts";
 import type { VacuumReport } from "../../node/mod.ts";
@@ -84,6 +85,9 @@ async function runVacuum(io: CliIo, options: VacuumOptions): Promise<void> {
   const result = await runJob(io, client, { path: route, name: "vacuum", body });
   if (options.output === "json") return await printJson(io, result);
   await printPairs(io, resultPairs(result));
+  for (const reason of (result.retained ?? []) as readonly string[]) {
+    await io.write(`deleted values may remain: ${visible(reason)}\n`);
+  }
   for (const reason of (result.logRetained ?? []) as readonly string[]) {
     await io.write(`deleted values may remain in the Raft log: ${reason}\n`);
   }

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { parsePattern, prefixRange, rulesIn } from "../../node/definitions.ts";
 import { archivedKeys } from "../../node/lifecycle.ts";
 import { latin1Bytes, SystemClock } from "../../../storage/env/mod.ts";
 import { parseDurationMs, parseVersionstamp, versionstampText } from "../../formats/times.ts";
@@ -202,7 +203,12 @@ async function checkRetention(
   }
   const rules = (answer.rules as Record<string, string | undefined>[]).filter((rule) => {
     const ruled = prefixText(rule.prefix ?? rule.prefixBase64, rule.prefix === undefined);
-    return ruled.startsWith(prefix) || prefix.startsWith(ruled);
+    const pattern = rule.pattern === undefined ? undefined : parsePattern(ruled);
+    const { covering, inside } = rulesIn(
+      { rules: [{ prefix: ruled, pattern }] },
+      { start: prefix, end: prefixRange(prefix).end },
+    );
+    return covering !== undefined || inside.length > 0;
   });
   const periodsMs = [answer, ...rules].map(({ retention }) => parseDurationMs(`${retention}`) ?? 0);
   const earliest = (Date.now() - Math.max(...periodsMs)) * 1_000;

@@ -12,7 +12,7 @@ export const exitCodes = {
   failed: 1,
   /** Wrong usage: the command line or the configuration. */
   usage: 2,
-  /** An undo or a live restore ran to its end, but skipped some keys; or a node stopped before its archive was complete. */
+  /** An undo or a live restore ran to its end, but skipped some keys; an erasure left data; or a node stopped before its archive was complete. */
   incomplete: 3,
   /** The server had to give up, for example after a failed sync (`EX_SOFTWARE` of sysexits). */
   fatal: 70,

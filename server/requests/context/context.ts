@@ -124,6 +124,8 @@ export interface NodeView {
   checkVacuum(): void;
   /** Drops versions that nobody can read any more. */
   vacuum(request: VacuumRequest): Promise<object>;
+  /** Erases dropped keys from the shards on this node. */
+  readonly erase: Node["erase"];
   /** Returns the key that encrypts, and bytes by their key. */
   readonly encryption: Node["encryption"];
   /** Writes anew what is under another key. */

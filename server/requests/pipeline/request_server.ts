@@ -29,6 +29,8 @@ export interface FrontsView extends RunningWorkers {
   readonly gauges: readonly Figures["gauges"][];
   /** Resolves once the workers have reported their statistics. It does not wait for a busy one. */
   gather(): Promise<void>;
+  /** Has the workers forget the hot keys under a prefix, and report their other statistics. */
+  forget(prefix: string): Promise<void>;
   hot(): Promise<readonly HotNames[]>;
   hotRatios(): Promise<readonly number[]>;
   /** One entry per worker. The counts of a restarted worker include those of its predecessors. */

@@ -440,6 +440,8 @@ export interface RetentionView {
 export interface RetentionRuleView {
   /** Beginning of the keys that the rule is for. */
   readonly prefix: string;
+  /** Set if the prefix is a pattern. */
+  readonly pattern?: { readonly head: string; readonly tail: string };
   readonly term: RetentionTerm;
   /** Oldest version at which those keys can be read. */
   readonly oldestVersion: number;

@@ -2,7 +2,7 @@
  * The command `retention`: sets the retention rule of a prefix, or takes it back.
  *
  * ```
- * varint length, prefix of tree keys | u8 0 none, 1 duration, 2 versions | 1, 2: varint amount
+ * varint length, prefix of tree keys | u8 0 none, 1 duration, 2 versions, + 64 for a pattern | 1, 2: varint amount
  * ```
  *
  * It changes one shard. Several shards change together by the declaration `set_retention`.

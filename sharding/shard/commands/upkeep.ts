@@ -3,10 +3,13 @@
  *
  * ```
  * varint count of horizons: varint length, prefix of tree keys | u64 version
+ * | [a list of floors in the same form, from peer protocol 20]
  * ```
  *
  * @module
  */
+import type { ByteReader, ByteWriter } from "../../../storage/env/mod.ts";
+import { type Drop, withFloors } from "../../../storage/mod.ts";
 import { noKeys } from "./footprint.ts";
 import { decodeTreePrefix, encodeVersion } from "../model/key_codec.ts";
 import { type RuleHorizon, withAdvancedRules } from "../model/retention_rules.ts";
@@ -17,32 +20,41 @@ import { policies } from "./policies.ts";
 export interface Advance {
   readonly kind: "advance";
   readonly horizons: readonly RuleHorizon[];
+  /** Drops whose keys are to be erased. */
+  readonly floors?: readonly Drop[];
 }
 
 export const advance: CommandKind<Advance> = {
   code: 7,
   policy: { ...policies.write, runsWhenCeded: true, runsWhenFenced: true },
 
-  encode(out, { horizons }) {
-    out.list(horizons, (out, { prefix, version }) => {
-      out.latin1Prefixed(prefix);
-      encodeVersion(out, version);
-    });
+  encode(out, { horizons, floors }) {
+    encodeList(out, horizons);
+    if (floors !== undefined) encodeList(out, floors);
   },
 
   decode(reader) {
-    const horizons = reader.list(() => ({
-      prefix: decodeTreePrefix(reader),
-      version: reader.u64(),
-    }));
+    const horizons = decodeList(reader);
+    const erased = reader.remaining > 0 && { floors: decodeList(reader) };
     reader.expectEnd();
-    return { kind: "advance", horizons };
+    return { kind: "advance", horizons, ...erased };
   },
 
   footprint: () => ({ reads: noKeys, writes: noKeys }),
 
-  apply({ horizons }, commit) {
-    commit.horizons = withAdvancedRules(commit.horizons, horizons);
+  apply({ horizons, floors = [] }, commit) {
+    commit.horizons = withFloors(withAdvancedRules(commit.horizons, horizons), floors);
     return commit.committed();
   },
 };
+
+function encodeList(out: ByteWriter, horizons: readonly RuleHorizon[]): void {
+  out.list(horizons, (out, { prefix, version }) => {
+    out.latin1Prefixed(prefix);
+    encodeVersion(out, version);
+  });
+}
+
+function decodeList(reader: ByteReader): RuleHorizon[] {
+  return reader.list(() => ({ prefix: decodeTreePrefix(reader), version: reader.u64() }));
+}

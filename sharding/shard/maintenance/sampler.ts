@@ -137,6 +137,18 @@ export class Sampler {
     return analysis;
   }
 
+  /** Draws again each sample that has keys of a prefix and has changed at all. @throws {StorageError} `closed`. */
+  async refresh(prefix: string): Promise<void> {
+    // A draw that is under way may have read older values.
+    await this.#turn;
+    for (const shard of this.#whole()) {
+      for (const [sampled, { entries, changed }] of [...keptOf(shard)]) {
+        const isStale = changed > 0 && entries.some(({ key }) => key.startsWith(prefix));
+        if (isStale) await this.#renew(shard, sampled, 1);
+      }
+    }
+  }
+
   /** Returns a sample that tells enough of a prefix. If there is none, draws one that is not kept. */
   async sampleOf(shard: SampledShard, prefix: string, deadlineMs: number): Promise<Sample> {
     const { samples } = shard.replica;

@@ -32,6 +32,7 @@ import {
   type Timer,
 } from "../../../storage/env/mod.ts";
 import {
+  type Drop,
   type Engine,
   type Horizons,
   isPassed,
@@ -185,6 +186,13 @@ export class Upkeep {
     this.#advancedAtMs = this.#config.clock.monotonicMs();
     await this.#propose({ kind: "advance", horizons: this.#config.replica.drawRuleHorizons() });
     await this.#config.engine.flush();
+  }
+
+  /** Erases the keys that a drop hides, and raises all other horizons. Does nothing while they are still needed. */
+  async raiseFloor(floor: Drop): Promise<void> {
+    const { replica } = this.#config;
+    if (!replica.drawFloor(floor)) return;
+    await this.#propose({ kind: "advance", horizons: replica.drawRuleHorizons(), floors: [floor] });
   }
 
   /** @param pauseMs The time that must pass at least. */

@@ -255,6 +255,11 @@ export function recordedResult(
   return isSame ? decodeClientResult(result) : { outcome: "request_mismatch" };
 }
 
+/** Returns the result in a record that is not a batch record. */
+export function resultIn(record: Uint8Array): CommandResult {
+  return decodeClientResult(decodeRecord(record).result);
+}
+
 /** The recorded decision of an attempt. */
 export interface Decision {
   readonly attempt: string;

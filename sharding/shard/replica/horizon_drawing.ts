@@ -16,7 +16,15 @@
  * @module
  */
 import { invariant } from "../../../storage/env/mod.ts";
-import { type Engine, horizonOver, type Horizons, nextWatermark } from "../../../storage/mod.ts";
+import {
+  type Drop,
+  type Engine,
+  horizonOver,
+  type Horizons,
+  isErased,
+  nextWatermark,
+  withFloors,
+} from "../../../storage/mod.ts";
 import type { TreeRange } from "../model/key_codec.ts";
 import { IdleSpans } from "./idle_spans.ts";
 import type { ReplicaVersionSource } from "./replica_versions.ts";
@@ -82,6 +90,8 @@ export class HorizonDrawing {
   #watermarkDrawn: number;
   /** Horizons of rules that were drawn and may not be applied yet, by prefix. */
   readonly #rulesDrawn = new Map<string, number>();
+  /** Likewise, floors. */
+  #floorsDrawn: readonly Drop[] = [];
 
   constructor(sources: HorizonSources) {
     const { engine, versions, oldestLocked, archived } = sources;
@@ -108,20 +118,27 @@ export class HorizonDrawing {
   get horizons(): Horizons {
     const applied = { ...this.#engine.applied.horizons, userVersion: this.watermark };
     const advances = [...this.#rulesDrawn].map(([prefix, version]) => ({ prefix, version }));
-    return withAdvancedRules(applied, advances);
+    if (this.#floorsDrawn.length > 0) {
+      this.#floorsDrawn = this.#floorsDrawn.filter((floor) =>
+        !isErased(floor, this.#engine.applied.horizons)
+      );
+    }
+    return withFloors(withAdvancedRules(applied, advances), this.#floorsDrawn);
   }
 
   /** Forgets horizons that are not applied, because the leader has changed. */
   reset(): void {
     this.#watermarkDrawn = this.#engine.applied.horizons.userVersion;
     this.#rulesDrawn.clear();
+    this.#floorsDrawn = [];
     this.heldElsewhere = Infinity;
   }
 
   /** Returns the oldest version at which all keys of a range are readable. */
   oldestReadable({ start, end }: TreeRange): number {
-    const { rules } = this.#engine.applied.horizons;
-    return rules.length === 0 ? this.watermark : horizonOver(this.horizons, start, end);
+    const { rules, floors } = this.#engine.applied.horizons;
+    const isUniform = rules.length === 0 && floors === undefined && this.#floorsDrawn.length === 0;
+    return isUniform ? this.watermark : horizonOver(this.horizons, start, end);
   }
 
   /** Draws the watermark for an entry whose first version is `base`. */
@@ -186,9 +203,16 @@ export class HorizonDrawing {
     return drawn;
   }
 
+  /** Draws a floor. Returns false if a pin, a lock, an archive or a link still needs an older version of its keys. */
+  drawFloor(floor: Drop): boolean {
+    if (floor.version > this.#limitOf(floor.prefix)) return false;
+    this.#floorsDrawn = [...this.#floorsDrawn.filter((one) => one !== floor), floor];
+    return true;
+  }
+
   /** Returns the rules whose horizons can rise, with the new horizons. */
   wantedRuleHorizons(): RuleHorizon[] {
-    const { horizons: { rules }, lastVersion } = this.#engine.applied;
+    const { rules } = this.#engine.applied.horizons;
     if (rules.length === 0) return [];
     const versionNow = this.#versions.now();
     const wanted: RuleHorizon[] = [];
@@ -196,15 +220,22 @@ export class HorizonDrawing {
       if (rule.isRetired) continue;
       const version = Math.min(
         this.idleSpans.floor(versionNow - (rule.retentionMicros ?? 0)),
-        // The newest version can be held at any time.
-        lastVersion,
-        this.#oldestLocked() - 1,
-        this.#engine.oldestHeldVersionIn(rule.prefix) ?? Infinity,
-        this.#keptForOthers,
-        this.#archived.version,
+        this.#limitOf(rule.pattern?.head ?? rule.prefix),
       );
       if (version > rule.version) wanted.push({ prefix: rule.prefix, version });
     }
     return wanted;
+  }
+
+  /** Returns the highest horizon that the tree keys under a prefix may get now. */
+  #limitOf(prefix: string): number {
+    return Math.min(
+      // The newest version can be held at any time.
+      this.#engine.applied.lastVersion,
+      this.#oldestLocked() - 1,
+      this.#engine.oldestHeldVersionIn(prefix) ?? Infinity,
+      this.#keptForOthers,
+      this.#archived.version,
+    );
   }
 }

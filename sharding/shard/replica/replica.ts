@@ -43,6 +43,7 @@ import { type Clock, invariant } from "../../../storage/env/mod.ts";
 import {
   type AppliedState,
   type Catalog,
+  type Drop,
   emptyCatalog,
   type Engine,
   horizonOver,
@@ -51,6 +52,7 @@ import {
   type ReadPolicy,
   type SnapshotHolder as TreeHolder,
   type StorageError,
+  withoutPassedFloors,
 } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { type AppliedEntry, Applier, type ApplyCounts } from "../commands/apply.ts";
@@ -188,6 +190,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   readonly #indexUses = new Map<number, number>();
   /** The retention rules against which all pins were last checked. */
   #checkedRules: Horizons["rules"] | undefined;
+  #checkedFloors: Horizons["floors"];
 
   constructor(config: ReplicaConfig) {
     const { engine, versions: source, archived = nothingArchived } = config;
@@ -615,6 +618,11 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#retention.drawRuleHorizons();
   }
 
+  /** Chooses a floor for an `advance` command. Returns false while something needs an older version of its keys. */
+  drawFloor(floor: Drop): boolean {
+    return this.#retention.drawFloor(floor);
+  }
+
   /** Returns the horizons that `drawRuleHorizons` would choose, without any effect. */
   wantedRuleHorizons(): RuleHorizon[] {
     return this.#retention.wantedRuleHorizons();
@@ -702,12 +710,14 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
 
   /** Revokes the pins that lie below the applied horizons. */
   #revokePassedPins(horizons: Horizons): void {
-    const { rules, userVersion } = horizons;
+    const { rules, floors, userVersion } = horizons;
     const oldest = this.#engine.oldestHeldVersion() ?? Infinity;
     // There may be thousands of pins. None is granted below a horizon, so unchanged rules need no check.
-    const isChecked = rules.length === 0 || rules === this.#checkedRules;
+    const isChecked = (rules.length === 0 || rules === this.#checkedRules) &&
+      floors === this.#checkedFloors;
     if (isChecked && oldest >= userVersion) return;
     this.#checkedRules = rules;
+    this.#checkedFloors = floors;
     for (const { id, version, range, isNarrow } of this.#engine.holders()) {
       const { start, end } = range ?? treeRange({});
       // A narrow pin depends only on the retention rules of its keys, so the watermark may pass it.
@@ -725,8 +735,8 @@ function horizonsAfter(
   const watermark = Math.max(proposed, horizons.userVersion);
   // A transaction's decision is kept until all its shards have applied it. With the oracle, `windowEnd` is that bound.
   const requestVersion = Math.min(requestHorizon(lastVersion), windowEnd);
-  const { rules, catalog } = horizons;
-  const next: Required<Omit<Horizons, "catalog">> = {
+  const { rules, catalog, floors } = horizons;
+  const next: Required<Omit<Horizons, "catalog" | "floors">> = {
     rules,
     userVersion: watermark,
     changeVersion: watermark,
@@ -734,7 +744,8 @@ function horizonsAfter(
     // Watches find expiries in the index as far back as they find changes.
     expiryVersion: Math.max(horizons.expiryVersion, watermark),
   };
-  return withoutSpentRules(
+  const settled = withoutSpentRules(
     catalog ? { ...next, catalog: withoutSpentSettings(catalog, watermark) } : next,
   );
+  return floors ? withoutPassedFloors({ ...settled, floors }) : settled;
 }

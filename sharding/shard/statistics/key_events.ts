@@ -31,6 +31,13 @@ export class KeyEvents {
     this.#next = (this.#next + 1) % eventCountMax;
   }
 
+  /** Removes the keys under a prefix from all events. */
+  forget(prefix: string): void {
+    for (const [place, { atMs, keys }] of this.#events.entries()) {
+      this.#events[place] = { atMs, keys: keys.filter((key) => !key.startsWith(prefix)) };
+    }
+  }
+
   /** Returns the keys of each recent event. */
   recent(nowMs: number): readonly Keys[] {
     return this.#events.filter(({ atMs }) => nowMs - atMs < windowMs).map(({ keys }) => keys);

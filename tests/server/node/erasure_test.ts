@@ -1,5 +1,6 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { DenoDisk, type Disk, DiskError } from "../../../storage/env/mod.ts";
+import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
+import { connect } from "../../../client/mod.ts";
+import { DenoDisk, type Disk } from "../../../storage/env/mod.ts";
 import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import { dataDirectory } from "../../sim/node/single_node.ts";
 import {
@@ -11,27 +12,14 @@ import {
 import { scenario, write } from "../backup/switchover/pair.ts";
 import { withNode } from "../cli/harness.ts";
 import { breakDisks, openNodes } from "./failing_jobs.ts";
+import { filesWith } from "./files_with.ts";
 import { LinkedClusters } from "../links/linked_clusters.ts";
 import type { Node } from "../../../server/node/node.ts";
 
 const secret = "Zq7wXk29vBn4Lp0sHd83";
 
 function filesWithSecret(disk: Disk, directory = dataDirectory): string[] {
-  return disk.list(directory).flatMap(({ name, isDirectory }) => {
-    const path = `${directory}/${name}`;
-    if (isDirectory) return filesWithSecret(disk, path);
-    try {
-      const file = disk.open(path, "read");
-      const bytes = new Uint8Array(file.sizeBytes());
-      file.readSync(bytes, 0);
-      file.close();
-      return new TextDecoder("latin1").decode(bytes).includes(secret) ? [path] : [];
-    } catch (error) {
-      // A real disk removes obsolete files on another thread.
-      if (error instanceof DiskError && error.code === "not_found") return [];
-      throw error;
-    }
-  });
+  return filesWith(secret, disk, directory);
 }
 
 const noHistory = {
@@ -53,6 +41,39 @@ Deno.test("the commands of the runbook erase a value from a node's files", async
       equal((await run(command.split(" "))).exitCode, 0);
     }
     deepEqual(filesWithSecret(new DenoDisk(), folder), []);
+  });
+});
+
+Deno.test("vacuum names the rules and pins that keep values under a rule of 0s", async () => {
+  await withNode(async (run, { url }) => {
+    const ankylo = async (line: string) => (await run(line.split(" "))).stdout;
+    await ankylo("retention set t/gone/contract/ 30d");
+    await ankylo("retention set t/*/audit/ 30d");
+    await ankylo("retention set t/other/ 30d");
+    for (const key of ["1", "2"]) await ankylo(`put t/gone/${key} 1`);
+    doesNotMatch(await ankylo("vacuum"), /may remain/);
+    await (await fetch(`${url}/v1/kv?prefix=t/gone/&limit=1`)).text();
+    await ankylo("retention set t/gone/ 0s --yes");
+    const reasons = (await ankylo("vacuum")).match(/may remain: .*/g) ?? [];
+    equal(reasons.length, 3);
+    match(reasons.join(), /t\/\*\/audit\/.*t\/gone\/contract\/.*the cursor \S+ pins/);
+  });
+});
+
+Deno.test("vacuum removes a deleted value from the statistics", async () => {
+  await withNode(async (run, { url }) => {
+    await using db = connect(url);
+    const mailOf = (at: number) => at === 0 ? `z${secret}` : `user${at}`;
+    await Promise.all(
+      Array.from({ length: 50 }, (_, at) => db.set(`user/${at}`, { mail: mailOf(at) })),
+    );
+    const isShown = async () =>
+      (await run(["stats", "user/", "-o", "json"])).stdout.includes(secret);
+    await run(["analyze", "user/"]);
+    await db.delete("user/0");
+    ok(await isShown());
+    await run(["vacuum"]);
+    ok(!await isShown());
   });
 });
 

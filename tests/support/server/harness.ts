@@ -164,6 +164,7 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
       finalize: () => Promise.resolve({ isDone: true, status: finalizedUpgrade }),
     },
     vacuum: nothing,
+    erase: () => Promise.resolve([]),
     encryption: () => ({ keyId: null, bytesByKeyId: {} }),
     reencrypt: () => Promise.resolve(),
     vacuumReport: () => Promise.resolve(emptyReport()),

@@ -6,7 +6,8 @@
  *
  * Invariants:
  *
- *  1. A node runs one job of a kind at a time, and of backups, indexes and analyses one with the same parameters.
+ *  1. A node runs one job of a kind at a time, and of backups, indexes, analyses and erasures one with the same
+ *     parameters.
  *     Each check of a link is a job of its own, because it must cover the writes before its request.
  *  2. A node remembers its last `jobCountMax` jobs, and all that run.
  *  3. An id never names two jobs, even after a restart.
@@ -39,6 +40,7 @@ const jobKinds = [
   "indexCheck",
   "linkCheck",
   "auditCheck",
+  "erasure",
 ] as const;
 type JobKind = typeof jobKinds[number];
 
@@ -67,6 +69,7 @@ const dependencies: Readonly<Partial<Record<JobKind, readonly JobName[]>>> = {
   promotion: ["standby_replay", "fencing", "log_apply", "flush"],
   index: ["index_build", "log_apply", "flush"],
   analyze: ["statistics"],
+  erasure: ["flush", "compaction"],
 };
 
 const jobCountMax = 100;
@@ -149,7 +152,7 @@ export class Jobs {
   /** Answers with the running job of the same work. Starts one if there is none. */
   start(exchange: MainExchange<Job>, work: Work): Response {
     const workOf = ({ kind, parameters }: Pick<Work, "kind" | "parameters">) =>
-      ["backup", "index", "analyze"].includes(kind) ? JSON.stringify(parameters) : kind;
+      ["backup", "index", "analyze", "erasure"].includes(kind) ? JSON.stringify(parameters) : kind;
     const running = [...this.#jobs.values()]
       .find((job) => job.state === "running" && workOf(job) === workOf(work));
     const key = exchange.header("idempotency-key");

@@ -4,6 +4,7 @@
  * @module
  */
 import {
+  countWildcards,
   type RetentionRuleView,
   type RetentionTerm,
   type RetentionView,
@@ -24,6 +25,7 @@ import { packedKey, prefixDetails } from "../../../formats/keys.ts";
 import { ruleRetentionMsMax, ruleVersionCountMax } from "../../../formats/limits.ts";
 import {
   deleted,
+  described,
   durationSchema,
   listSchema,
   objectSchema,
@@ -49,6 +51,7 @@ export const retentionSchema = objectSchema("Retention", {
   ...oldest,
   rules: listSchema(objectSchema("RetentionRule", {
     ...prefixProperties,
+    "pattern?": described("boolean", "True if the segment * of the prefix is a wildcard"),
     "retention?": durationSchema,
     "versions?": "integer",
     ...oldest,
@@ -84,7 +87,7 @@ export const retentionRoutes = tagged("Maintenance", [
     path,
     operation: "setRetention",
     traits: traits.declaration,
-    summary: "Set the version retention of a prefix, by duration or count",
+    summary: "Set the version retention of a prefix or pattern, by duration or count",
     query: { prefix: text },
     body: { title: "RetentionTerm", ...schemaOf(termFields) },
     answer: written,
@@ -92,7 +95,12 @@ export const retentionRoutes = tagged("Maintenance", [
     async handle(exchange, query) {
       const prefix = checkPrefix(query.prefix);
       const { value } = await exchange.readMessage();
-      const command = { kind: "retention", prefix, rule: readTerm(value) } as const;
+      const wildcardCount = countWildcards(prefix);
+      if (wildcardCount > 1) {
+        throw unreadable({ parameter: "prefix" }, "a pattern has only one segment that is *");
+      }
+      const rule = { ...readTerm(value), ...wildcardCount > 0 && { isPattern: true as const } };
+      const command = { kind: "retention", prefix, rule } as const;
       const { version } = await runCommand(exchange, command);
       return exchange.answerObject({ versionstamp: versionstampText(version) });
     },
@@ -141,8 +149,9 @@ export function readTerm(body: unknown): RetentionTerm {
  * @param isPacked Whether the body is MessagePack, if a prefix may be bytes.
  */
 export function retentionObject(view: RetentionView, isPacked: boolean) {
-  const ruleObject = ({ prefix, term, oldestVersion }: RetentionRuleView) => ({
+  const ruleObject = ({ prefix, pattern, term, oldestVersion }: RetentionRuleView) => ({
     ...(isPacked ? { prefix: packedKey(prefix) } : prefixDetails(prefix)),
+    ...pattern && { pattern: true },
     ...(term.kind === "duration"
       ? { retention: durationText(term.retentionMicros / 1_000) }
       : { versions: term.versionCount }),

@@ -43,6 +43,7 @@ import type { ClusterHolder, ClusterHolders, HolderList } from "./cluster_holder
 import { jobResponse, type Jobs } from "./jobs.ts";
 import type { LogPurge } from "./log_purge.ts";
 import { retentionObject } from "./retention.ts";
+import { vacuumObstacles } from "./vacuum_obstacles.ts";
 import type { TypeOf } from "../../../formats/schema_types.ts";
 
 const speed = integer(vacuumIoBytesMin, vacuumIoBytesMax);
@@ -121,7 +122,12 @@ export function vacuumRoutes(
             kind: "vacuum",
             parameters: { ...shown, ioBytesPerSecond },
             async run(onProgress) {
-              const result = await vacuumMachine(context, { prefix, ioBytesPerSecond, onProgress });
+              const done = await vacuumMachine(context, { prefix, ioBytesPerSecond, onProgress });
+              const retained = await vacuumObstacles(database.retention(), {
+                prefix,
+                holders: async () => (await holders.list()).holders,
+              });
+              const result = { ...done, ...retained.length > 0 && { retained } };
               if (prefix !== undefined) return result;
               const isEncrypted = node.encryption().keyId !== null;
               const keys = isEncrypted && { encryption: await rotation.run({ ioBytesPerSecond }) };

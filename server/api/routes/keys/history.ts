@@ -10,6 +10,7 @@ import {
   type KeyVersion,
   originTimeOf,
   type RetentionView,
+  ruleOf,
   ShardError,
   type StoredValue,
 } from "../../../node/mod.ts";
@@ -304,8 +305,7 @@ async function valueAt(
 }
 
 function retentionMsOf(key: string, { retentionMicros, rules }: RetentionView): number | null {
-  // Rules are sorted, so the longest prefix comes last.
-  const term = rules.findLast(({ prefix }) => key.startsWith(prefix))?.term;
+  const term = ruleOf({ rules }, key)?.term;
   if (term?.kind === "versions") return term.versionCount > 1 ? null : 0;
   return (term?.retentionMicros ?? retentionMicros) / 1_000;
 }

@@ -8,7 +8,7 @@
  * @module
  */
 import { ignore } from "../../../../storage/env/mod.ts";
-import { type KeyRange, ShardError, touchesPrefix } from "../../../node/mod.ts";
+import { type KeyRange, rulesIn, ShardError } from "../../../node/mod.ts";
 import { cutPast, cutRange, readsOf } from "../../../requests/access/cut.ts";
 import type { WorkerContext } from "../../../requests/context/context.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
@@ -178,10 +178,9 @@ async function reachStart(
 
 /** Returns the oldest version after which a watch of the range may begin. */
 function oldestVersionOf({ database }: WorkerContext, { start = "", end }: KeyRange): number {
-  const { oldestVersion, rules } = database.retention();
-  const versions = rules.filter(({ prefix }) => touchesPrefix({ start, end }, prefix))
-    .map((rule) => rule.oldestVersion);
-  return Math.max(oldestVersion, ...versions);
+  const view = database.retention();
+  const { covering = view, inside } = rulesIn(view, { start, end });
+  return Math.max(...[view, covering, ...inside].map((rule) => rule.oldestVersion));
 }
 
 function answer(exchange: Exchange, body: ReadableStream<Uint8Array<ArrayBuffer>> | null) {

@@ -9,7 +9,7 @@
  */
 import type { AppContext } from "../../../requests/context/context.ts";
 import { NodeQuestion } from "../../../requests/context/node_question.ts";
-import { prefixRange, type RetentionTerm } from "../../../node/mod.ts";
+import { prefixRange, type RetentionTerm, ruleOf } from "../../../node/mod.ts";
 import { queueItemCountMax, timeoutMsDefault } from "../../../formats/limits.ts";
 import { itemNameOf, itemRoleOf } from "../../../queues/formats/queue_item.ts";
 import { isOutOfSpace } from "./queue_enqueue.ts";
@@ -120,7 +120,7 @@ export class QueueReclaimer {
     };
     // Waits until this node has all acknowledged rules.
     await database.catalog(deadline());
-    const rule = database.retention().rules.findLast((one) => prefix.startsWith(one.prefix));
+    const rule = ruleOf(database.retention(), prefix);
     const mayDiscard = rule === undefined ? await this.#hasOnlyItems(prefix) : isTemporary(rule);
     if (mayDiscard) {
       await setRule(term);
@@ -170,6 +170,7 @@ export class QueueReclaimer {
 }
 
 function isTemporary(rule: { readonly prefix: string; readonly term: RetentionTerm }): boolean {
-  return rule.prefix.endsWith(`/${itemStart}`) && rule.term.kind === "duration" &&
+  return rule.prefix.endsWith(`/${itemStart}`) && !rule.term.isPattern &&
+    rule.term.kind === "duration" &&
     rule.term.retentionMicros === term.retentionMicros;
 }

@@ -166,6 +166,7 @@ function checkDropCount(
     userVersion: retention.oldestVersion,
     rules: retention.rules.map((rule) => ({
       prefix: treeKeyOf(rule.prefix),
+      pattern: rule.pattern && { ...rule.pattern, head: treeKeyOf(rule.pattern.head) },
       version: rule.oldestVersion,
       retentionMicros: undefined,
       versionCount: 0,

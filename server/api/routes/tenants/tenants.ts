@@ -1,9 +1,9 @@
 /**
- * `/v1/admin/tenant`: the removal of a tenant, and its preview.
+ * `/v1/admin/tenant`: the removal of a tenant, its preview, and erasure.
  *
  * @module
  */
-import type { MadeToken } from "../../../node/mod.ts";
+import { type MadeToken, prefixRange } from "../../../node/mod.ts";
 import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import { readProblems, route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
@@ -18,6 +18,11 @@ import {
   versionstamp,
 } from "../../../formats/schemas.ts";
 import { versionstampText } from "../../../formats/times.ts";
+import { RequestError } from "../../../formats/errors.ts";
+import type { ClusterHolders } from "../admin/cluster_holders.ts";
+import { jobResponse, type Jobs } from "../admin/jobs.ts";
+import type { LogPurge } from "../admin/log_purge.ts";
+import { readableUntil, TenantEraser } from "./erasure.ts";
 import { type Removal, TenantRemover } from "./removal.ts";
 import { mayName, planRemoval, type RemovalPlan, ruleKinds } from "./removal_plan.ts";
 
@@ -50,7 +55,15 @@ export const removedTenantSchema = objectSchema("RemovedTenant", {
 });
 
 /** Routes of tenants. */
-export function tenantRoutes(server: RequestServer) {
+export function tenantRoutes(
+  server: RequestServer,
+  { jobs, ...parts }: {
+    readonly jobs: Jobs;
+    readonly purge: LogPurge;
+    readonly holders: ClusterHolders;
+  },
+) {
+  const eraser = new TenantEraser(server, parts);
   const remover = new TenantRemover(server);
   const common = {
     path,
@@ -83,6 +96,37 @@ export function tenantRoutes(server: RequestServer) {
         const plan = await planRemoval(exchange, prefix);
         const removal = await remover.remove(exchange, plan);
         return exchange.answerObject(removalObject(exchange, { ...plan, ...removal }));
+      },
+    }),
+    route({
+      ...jobResponse,
+      method: "POST",
+      path: `${path}/erase`,
+      operation: "eraseTenant",
+      traits: traits.declaration,
+      summary: "Remove a tenant, and start to erase its data from all nodes",
+      query: common.query,
+      problems: [...writeProblems, "refused", "upgrading"],
+      async handle(exchange, { prefix }) {
+        const { context: { database, node }, deadlineMs } = exchange;
+        const plan = await planRemoval(exchange, prefix);
+        const upgrade = await node.upgrade.status({ deadlineMs, ignoresStandbys: true });
+        if (upgrade.downgradeProtocol !== null) {
+          const message = "Cannot erase a tenant until the upgrade of the cluster is finalized";
+          throw new RequestError("upgrading", message);
+        }
+        const catalog = await database.catalog({ deadlineMs });
+        const first = { deadlineMs, limit: 1, keysOnly: true };
+        const hadKeys = (await database.scan(prefixRange(prefix), first)).entries.length > 0;
+        const removal = await remover.remove(exchange, plan);
+        const removed = removalObject(exchange, { ...plan, ...removal });
+        const drop = { prefix, version: removal.version };
+        const erasure = { ...drop, readableUntil: readableUntil({ ...drop, hadKeys }, catalog) };
+        return jobs.start(exchange, {
+          kind: "erasure",
+          parameters: { ...prefixDetails(prefix), versionstamp: removed.versionstamp },
+          run: async () => ({ ...removed, remnants: await eraser.erase(erasure) }),
+        });
       },
     }),
   ]);

@@ -240,11 +240,20 @@ Deno.test("restoreFolder() brings retention rules along", async () => {
   };
   const counting = { ...rule, prefix: "kd/", retentionMicros: undefined, versionCount: 3 };
   const gone = { ...rule, prefix: "ke/", retentionMicros: undefined, isRetired: true };
-  const { node } = await restored(await smallArchive([rule, counting, gone]), start + 2);
+  const pattern = { ...rule, prefix: "kt/*/", pattern: { head: "kt/", tail: "" } };
+  const derived = { ...rule, prefix: "kt/a/", isDerived: true as const };
+  const archive = await smallArchive([rule, counting, gone, pattern, derived]);
+  const { node } = await restored(archive, start + 2);
   await using _ = node;
   deepEqual(node.database.retention().rules, [
     { prefix: "c/", term: { kind: "duration", retentionMicros: hour }, oldestVersion: start + 2 },
     { prefix: "d/", term: { kind: "versions", versionCount: 3 }, oldestVersion: start + 2 },
+    {
+      prefix: "t/*/",
+      pattern: { head: "t/", tail: "" },
+      term: { kind: "duration", retentionMicros: hour, isPattern: true },
+      oldestVersion: start + 2,
+    },
   ]);
 });
 

@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { connect } from "../../../../client/mod.ts";
 import { type CliOutcome, type GivenIo, withNode } from "../harness.ts";
 
@@ -81,6 +81,26 @@ Deno.test("tenant remove deletes a tenant's keys, jobs, tokens, leases and rules
     deepEqual(await tenant("t/ab/"), neighbor);
     equal(await root.count({ prefix: "t/ab/" }), neighborCount);
     match(await must("tenant remove t/a/ --yes"), /^dropped t\/a\/ at \w+\n$/);
+  }));
+
+Deno.test("tenant remove --erase exits with 3 while something keeps the tenant's data, and else with 0", () =>
+  withOperator(async ({ ankylo, must, issue }) => {
+    await must("put t/a/1 secret", "put t/b/1 old", "put t/b/1 new", "tenant remove t/a/ --yes");
+    match(await must("history t/a/1 --values"), /secret/);
+    const admin = await issue("admin --admin t/");
+    match((await ankylo(`tenant remove t/a/ --erase --yes --token ${admin}`)).stderr, /forbidden/);
+    const { exitCode, stdout, stderr } = await ankylo("tenant remove t/a/ --erase --yes");
+    equal(exitCode, 3);
+    match(stdout, /remains: changeLog \(\S+\): the change log names the keys/);
+    match(stderr, /erasure_incomplete/);
+    doesNotMatch((await ankylo("history t/a/1 --values")).stdout, /secret/);
+    match(await must("history t/b/1 --values"), /old/);
+    match(await must("tenant remove t/c/ --erase --yes"), /erased from all nodes\n$/);
+
+    // The audit log records the key of a refused request.
+    await ankylo(`get t/c/1 --token ${await issue("other --read t/b/")}`);
+    await must("audit verify");
+    match((await ankylo("tenant remove t/c/ --erase --yes")).stdout, /remains: auditLog/);
   }));
 
 Deno.test("tenant remove refuses a prefix that is not one tenant", () =>

@@ -43,12 +43,18 @@ export class ServedCluster {
   readonly #closing = new AbortController();
   readonly #doors = new Map<string, Application["handle"]>();
 
-  constructor(cluster: ArchivedCluster, given: Partial<AppConfig> = {}) {
+  /** @param options.hasRealNodes Lets the routes of maintenance reach the nodes. */
+  constructor(
+    cluster: ArchivedCluster,
+    given: Partial<AppConfig> = {},
+    { hasRealNodes = false } = {},
+  ) {
     this.cluster = cluster;
     const tokens = [{ name: "root", token: "ank_root_secret" }];
     for (const [nodeName, { node, clock }] of cluster.members) {
       const { handle } = application({
-        ...{ database: node.database, cluster: node.cluster, peers: node.peers, node: idleNode() },
+        ...{ database: node.database, cluster: node.cluster, peers: node.peers },
+        node: hasRealNodes ? Object.assign(node, { scratch: idleNode().scratch }) : idleNode(),
         ...{ clock, logger: silentLogger, closing: this.#closing.signal },
         config: appConfig({ nodeName, tokens, ...given }),
         onFatal(error) {
@@ -71,9 +77,22 @@ export class ServedCluster {
   }
 
   /** Sends a request with the token of a name, and lets time pass until it is answered. */
-  async send(name: string, asked: Asked): Promise<Answered> {
-    const { method, path, body: given, node = "a" } = asked;
+  send(name: string, asked: Asked): Promise<Answered> {
     const { scheduler } = this.cluster.world;
+    return this.#request(name, asked, (work, msMax) => scheduler.until(work, msMax));
+  }
+
+  /** As `send`, but the caller lets the time pass. */
+  start(name: string, asked: Asked): Promise<Answered> {
+    return this.#request(name, asked, (work) => work);
+  }
+
+  async #request(
+    name: string,
+    asked: Asked,
+    until: <Result>(work: Promise<Result>, msMax?: number) => Promise<Result>,
+  ): Promise<Answered> {
+    const { method, path, body: given, node = "a" } = asked;
     const request = new Request(`http://127.0.0.1${path}`, {
       method,
       body: given instanceof Uint8Array ? given.slice() : JSON.stringify(given),
@@ -85,11 +104,11 @@ export class ServedCluster {
     });
     const door = this.#doors.get(node);
     if (door === undefined) throw new Error(`There is no node ${node}`);
-    const response = await scheduler.until(Promise.resolve(door(request)));
+    const response = await until(Promise.resolve(door(request)));
     const { status, headers, ok } = response;
     if (ok) await asked.meanwhile?.();
     let text = "";
-    await scheduler.until(
+    await until(
       (async () => {
         for await (const bytes of response.body ?? []) {
           text += latin1Decode(bytes, 0, bytes.length);

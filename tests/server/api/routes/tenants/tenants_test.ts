@@ -1,0 +1,193 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import type { Remnant } from "../../../../../server/api/routes/tenants/erasure.ts";
+import { removalCountMax } from "../../../../../server/api/routes/tenants/removal_plan.ts";
+import { dataDirectory } from "../../../../sim/node/single_node.ts";
+import { ArchivedCluster } from "../../../backup/archive_fixture.ts";
+import { filesWith } from "../../../node/files_with.ts";
+import {
+  type Answered,
+  eventsIn,
+  hasTold,
+  ServedCluster,
+} from "../../../requests/access/served_cluster.ts";
+
+const value = "Vq7wXk29vBn4Lp0sHd83";
+const name = "Nq3rTz81mCa5Ky6fGe27";
+
+/** Three nodes with two shards. */
+async function open({ isArchiving = false, names = ["a", "b", "c"] } = {}) {
+  const cluster = ArchivedCluster.closed(names, { shardCount: 2, retentionMs: 120_000 });
+  await cluster.start(names.map((one) => [one, undefined]), { isArchiving });
+  const served = new ServedCluster(cluster, {}, { hasRealNodes: true });
+  const must = async (line: string, body?: unknown, token = "root"): Promise<Answered> => {
+    const [method, path] = line.split(" ");
+    const answer = await served.send(token, { method, path, body });
+    ok(answer.status < 300, `${line}: ${answer.text}`);
+    return answer;
+  };
+  const finish = async (line: string, body?: unknown) => {
+    let { body: job } = await must(line, body);
+    for (; job.state === "running"; job = (await must(`GET /v1/admin/jobs/${job.id}`)).body) {
+      await cluster.run(200);
+    }
+    equal(job.state, "done", job.reason);
+    return job.result;
+  };
+  /** Returns the names of what remains, by kind. */
+  const erase = async (): Promise<Record<string, readonly string[]>> => {
+    const { remnants } = await finish("POST /v1/admin/tenant/erase?prefix=t/a/");
+    return Object.fromEntries(remnants.map(({ kind, names }: Remnant) => [kind, names.toSorted()]));
+  };
+  const files = (text: string): string[] =>
+    [...cluster.members.values()].flatMap(({ disk }) => filesWith(text, disk, dataDirectory));
+  const close = () => served[Symbol.asyncDispose]();
+  return { cluster, served, must, finish, erase, files, [Symbol.asyncDispose]: close };
+}
+
+Deno.test("an erasure leaves a tenant's data in no route and no file, or names what keeps it", async () => {
+  await using all = await open();
+  const { cluster, served, must, finish, erase, files } = all;
+  await served.grant("a", { "t/a/": "write" });
+  await served.grant("b", { "t/b/": "write" });
+  await must("PUT /v1/admin/retention?prefix=t/*/audit/", { retention: "90d" });
+  await must("PUT /v1/admin/retention?prefix=t/*/doc/", { versions: 3 });
+  await must("PUT /v1/admin/retention?prefix=t/a/contract/", { retention: "30d" });
+  await finish("PUT /v1/admin/indexes?prefix=t/&fields=mail", { unique: true });
+  await finish("PUT /v1/admin/indexes?prefix=t/*/user/&fields=mail");
+  await finish("PUT /v1/admin/indexes?prefix=t/a/doc/&fields=mail");
+  const folders = ["audit", "doc", "contract", "user"];
+  const first = (await must("PUT /v1/kv/t/b/doc/1", { mail: "first" })).body.versionstamp;
+  for (const folder of folders) {
+    for (const round of [1, 2]) {
+      await must(`PUT /v1/kv/t/a/${folder}/${name}`, { mail: `${value}${folder}${round}` }, "a");
+      await must(`PUT /v1/kv/t/b/${folder}/1`, { mail: `neighbor${folder}${round}` }, "b");
+    }
+  }
+  const { id: lease } = (await must("POST /v1/leases", { ttl: "1h" }, "a")).body;
+  await must(`PUT /v1/kv/t/a/lock/${name}?lease=${lease}`, value, "a");
+  await must(`PUT /v1/kv/t/a/session/${name}?ttl=60s`, value, "a");
+  await must("POST /v1/queue/t/a/mail", value, "a");
+  const reading = { reads: [`t/a/user/${name}`], mutations: [{ op: "delete", key: "t/a/x" }] };
+  const headers = { "idempotency-key": "once" };
+  await served.send("a", { method: "POST", path: "/v1/txn", body: reading, headers });
+  for (let count = 0; count < 100; count++) {
+    await must(`GET /v1/kv/t/a/user/${name}`, undefined, "a");
+  }
+  await finish("POST /v1/admin/analyze", { prefix: "t/" });
+  const last = (await must("PUT /v1/kv/t/b/last", 1)).body.versionstamp;
+
+  const paths = [
+    ...folders.map((folder) => `/v1/history/t/a/${folder}/${name}`),
+    ...folders.map((folder) => `/v1/kv/t/a/${folder}/${name}?at=${last}`),
+    `/v1/kv?prefix=t/a/&at=${last}`,
+    `/v1/kv?prefix=t/&at=${last}&order=mail`,
+    `/v1/undo/writes?prefix=t/a/user/&after=${first}`,
+    `/v1/watch?prefix=t/a/user/&from=${first}`,
+    "/v1/admin/statistics?prefix=t/",
+    "/v1/hot",
+  ];
+  const showing = async (): Promise<string[]> => {
+    const found = new Set<string>();
+    for (const path of paths) {
+      for (const node of cluster.members.keys()) {
+        const isEnough = (text: string) => text.includes(value) || text.includes("event: reset");
+        const { text } = await served.send("root", { path, node, isEnough });
+        const markers = [value, "valueBase64", ...path === "/v1/hot" ? [name] : []];
+        if (markers.some((marker) => text.includes(marker))) found.add(path);
+      }
+    }
+    return [...found];
+  };
+  const neighbor = async () => {
+    const histories = [];
+    for (const folder of folders) {
+      histories.push((await must(`GET /v1/history/t/b/${folder}/1`, undefined, "b")).body.versions);
+    }
+    const list = await must(`GET /v1/kv?prefix=t/b/user/&at=${last}`, undefined, "b");
+    const path = `/v1/watch?prefix=t/b/user/&from=${first}`;
+    const watch = await served.send("b", { path, isEnough: (text) => text.includes("user2") });
+    return { histories, entries: list.body.entries, events: eventsIn(watch.text) };
+  };
+  deepEqual(await showing(), paths);
+  ok(files(value).length > 0 && files(name).length > 0);
+  const before = await neighbor();
+
+  const everywhere = ["a", "b", "c"];
+  deepEqual(await erase(), {
+    claims: everywhere,
+    expiries: everywhere,
+    changeLog: everywhere,
+    idempotencyRecords: everywhere,
+    leases: everywhere,
+  });
+  deepEqual(await showing(), []);
+  deepEqual(await neighbor(), before);
+
+  await cluster.run(610_000);
+  deepEqual(await erase(), {});
+  deepEqual([...files(value), ...files(name)], []);
+  equal((await must("GET /v1/history/t/b/doc/1")).body.versions.length, 3);
+  equal((await must("GET /v1/history/t/b/audit/1")).body.versions.length, 2);
+
+  // The next tenant of that name has an ordinary history, and can be watched.
+  const from = (await must("PUT /v1/kv/t/a/user/1", 1)).body.versionstamp;
+  const to = (await must("PUT /v1/kv/t/a/user/1", 2)).body.versionstamp;
+  await cluster.run(30_000);
+  await finish("POST /v1/admin/vacuum");
+  equal((await must("GET /v1/history/t/a/user/1")).body.versions.length, 2);
+  const path = `/v1/watch?prefix=t/a/user/&from=${from}`;
+  const { text } = await served.send("root", { path, isEnough: (text) => hasTold(text, to) });
+  equal(eventsIn(text).at(-1).value, 2);
+});
+
+Deno.test("an erasure names the pin, the node and the archive that keep a tenant's values", async () => {
+  await using all = await open({ isArchiving: true });
+  const { cluster, must, erase } = all;
+  for (const key of ["1", "2"]) await must(`PUT /v1/kv/t/a/${key}`, value);
+  const { cursor } = (await must("GET /v1/kv?prefix=t/a/&limit=1")).body;
+  cluster.kill("c");
+  await cluster.run(5_000);
+  const { values, pin, node, raftLog, archive } = await erase();
+  deepEqual([values, node, raftLog], [["a", "b"], ["c"], ["c is unreachable"]]);
+  deepEqual([pin.length, archive.length], [1, 1]);
+  ok((await must(`GET /v1/kv?prefix=t/a/&limit=1&cursor=${cursor}`)).text.includes(value));
+});
+
+Deno.test("a removal waits for a write that its tenant's token has in flight on another node", async () => {
+  await using all = await open();
+  const { cluster, served, must } = all;
+  await served.grant("a", { "t/a/": "write" });
+  const { node: { database }, clock } = cluster.member("b");
+  const run = database.run.bind(database);
+  const removing = Promise.withResolvers<Answered>();
+  database.run = async (command, options) => {
+    const path = "/v1/admin/tenant?prefix=t/a/";
+    removing.resolve(served.start("root", { method: "DELETE", path }));
+    await clock.sleep(2_000);
+    return await run(command, options);
+  };
+  const write = { method: "PUT", path: "/v1/kv/t/a/late", body: 1, node: "b" };
+  equal((await served.send("a", write)).status, 200);
+  equal((await cluster.world.scheduler.until(removing.promise)).status, 200);
+  deepEqual((await must("GET /v1/kv?prefix=t/")).body.entries, []);
+});
+
+Deno.test("a removal beyond the limit on drops changes nothing, and works after the retention period", async () => {
+  await using all = await open({ names: ["a"] });
+  const { cluster, served, must } = all;
+  await served.grant("a", { "t/a/": "write" });
+  // A drop counts once for each 64 bytes of its prefix.
+  for (let count = 0; count < removalCountMax; count += 32) {
+    const declaration = { action: "drop", prefix: `${count}`.padEnd(2_040, "/") } as const;
+    const { node, soon } = cluster.member();
+    await cluster.world.scheduler.until(node.database.run({ kind: "declare", declaration }, soon));
+  }
+  const { body } = await served.send("root", {
+    method: "DELETE",
+    path: "/v1/admin/tenant?prefix=t/a/",
+  });
+  deepEqual([body.reason, body.limit], ["too_many_drops", removalCountMax]);
+  await must("PUT /v1/kv/t/a/1", 1, "a");
+  await cluster.run(200_000);
+  await must("DELETE /v1/admin/tenant?prefix=t/a/");
+});
