@@ -146,8 +146,8 @@ export function rulesIn<Rule extends RuleScope>(
     }
     if (touchesPrefix(range, prefix)) touching.push({ rule, prefix });
   }
-  touching.sort((left, right) => left.prefix.length - right.prefix.length);
-  const covering = touching.findLast(({ prefix }) => isCoveredBy(prefix));
+  const covering = touching.filter(({ prefix }) => isCoveredBy(prefix))
+    .sort((left, right) => right.prefix.length - left.prefix.length).at(0);
   // Shorter rules do not apply inside the covering one.
   const inside = touching.filter(({ prefix }) => prefix.length > (covering?.prefix.length ?? 0));
   return { covering: covering?.rule, inside: [...inside.map(({ rule }) => rule), ...spanning] };

@@ -191,7 +191,8 @@ export class Upkeep {
   /** Erases the keys that a drop hides, and raises all other horizons. Does nothing while they are still needed. */
   async raiseFloor(floor: Drop): Promise<void> {
     const { replica } = this.#config;
-    if (!replica.drawFloor(floor)) return;
+    // A shard that a split is filling will get the horizons of its sources.
+    if (!replica.lifecycle.isWhole || !replica.drawFloor(floor)) return;
     await this.#propose({ kind: "advance", horizons: replica.drawRuleHorizons(), floors: [floor] });
   }
 

@@ -1,6 +1,10 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { Remnant } from "../../../../../server/api/routes/tenants/erasure.ts";
 import { removalCountMax } from "../../../../../server/api/routes/tenants/removal_plan.ts";
+import { parseVersionstamp } from "../../../../../server/formats/times.ts";
+import { reshard } from "../../../../sharding/resharding/resharded_cluster.ts";
+import { commit } from "../../../../sharding/router/placed_cluster.ts";
+import { setLinks } from "../../../backup/linked_history.ts";
 import { dataDirectory } from "../../../../sim/node/single_node.ts";
 import { ArchivedCluster } from "../../../backup/archive_fixture.ts";
 import { filesWith } from "../../../node/files_with.ts";
@@ -53,7 +57,7 @@ Deno.test("an erasure leaves a tenant's data in no route and no file, or names w
   await must("PUT /v1/admin/retention?prefix=t/*/doc/", { versions: 3 });
   await must("PUT /v1/admin/retention?prefix=t/a/contract/", { retention: "30d" });
   await finish("PUT /v1/admin/indexes?prefix=t/&fields=mail", { unique: true });
-  await finish("PUT /v1/admin/indexes?prefix=t/*/user/&fields=mail");
+  await finish("PUT /v1/admin/indexes?prefix=t/*/user/&fields=mail", { unique: true });
   await finish("PUT /v1/admin/indexes?prefix=t/a/doc/&fields=mail");
   const folders = ["audit", "doc", "contract", "user"];
   const first = (await must("PUT /v1/kv/t/b/doc/1", { mail: "first" })).body.versionstamp;
@@ -151,6 +155,32 @@ Deno.test("an erasure names the pin, the node and the archive that keep a tenant
   deepEqual([values, node, raftLog], [["a", "b"], ["c"], ["c is unreachable"]]);
   deepEqual([pin.length, archive.length], [1, 1]);
   ok((await must(`GET /v1/kv?prefix=t/a/&limit=1&cursor=${cursor}`)).text.includes(value));
+});
+
+Deno.test("an erasure still holds after a split and a restart", async () => {
+  await using all = await open({ names: ["a"] });
+  const { cluster, must, erase } = all;
+  await must("PUT /v1/admin/retention?prefix=t/*/", { retention: "90d" });
+  await must("PUT /v1/kv/t/b/1", "old");
+  const at = parseVersionstamp((await must("PUT /v1/kv/t/a/1", value)).body.versionstamp);
+  await must("PUT /v1/kv/t/b/1", "new");
+  await erase();
+  await reshard(cluster, { kind: "split", shard: 1 });
+  await cluster.start([["a", cluster.kill("a")]], { isArchiving: false });
+  const { node: { database }, soon } = cluster.member();
+  const read = (key: string) => cluster.world.scheduler.until(database.get(key, { ...soon, at }));
+  await rejects(read("t/a/1"), { code: "version_vacuumed" });
+  equal(new TextDecoder().decode((await read("t/b/1")).value?.bytes), '"old"');
+});
+
+Deno.test("a linked tenant is refused before its token is revoked", async () => {
+  await using all = await open({ names: ["a"] });
+  const { cluster, served, must } = all;
+  await served.grant("a", { "l/a/": "write" });
+  await commit(cluster, setLinks());
+  const path = "/v1/admin/tenant?prefix=l/a/";
+  equal((await served.send("root", { method: "DELETE", path })).body.reason, "linked");
+  await must("GET /v1/token", undefined, "a");
 });
 
 Deno.test("a removal waits for a write that its tenant's token has in flight on another node", async () => {
