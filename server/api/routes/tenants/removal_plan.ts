@@ -69,7 +69,8 @@ export async function planRemoval(exchange: MainExchange, prefix = ""): Promise<
     ...visibleIndexes(catalog).map(nameOfIndex).map((index) =>
       ({ kind: "index", prefix: spelledPrefix(index), fields: index.fields, index }) as const
     ),
-    ...cluster.access.quotas.map(({ prefix }) => ({ kind: "quota", prefix }) as const),
+    ...cluster.access.quotas.filter((quota) => quota.isPattern || quota.prefix.startsWith(prefix))
+      .map(({ prefix }) => ({ kind: "quota", prefix }) as const),
     ...retention.rules.map(({ prefix }) => ({ kind: "retention", prefix }) as const),
     ...catalog.partitionings.map(({ prefix }) =>
       ({ kind: "partition", prefix: userKeyOf(prefix) }) as const

@@ -106,12 +106,14 @@ Deno.test("tenant remove --erase exits with 3 while something keeps the tenant's
 Deno.test("tenant remove refuses a prefix that is not one tenant", () =>
   withOperator(async ({ ankylo, must }) => {
     await must("put t/a/1 1", "partition set t/ --by segment", "retention set app/t/*/log/ 9d");
+    await must("quota set org/*/ 1GiB");
     const refusals = {
       "": /empty/,
       "t/a": /end it with/,
       "t/*/": /pattern/,
       "t/": /partition rule on .*t\/.* divides it/,
       "app/t/": /retention rule on/,
+      "org/": /quota rule on/,
       "app/": /retention rule on/,
     };
     for (const [prefix, reason] of Object.entries(refusals)) {
