@@ -50,7 +50,7 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     ...drawing,
     name: "the horizon of a rule passes what an archive lacks",
-    find: "        this.#archived.version,\n",
+    find: "      this.#archived.version,\n",
     replace: "",
   },
   {

@@ -362,8 +362,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a rule is drawn past what another member holds",
     file: "sharding/shard/replica/horizon_drawing.ts",
-    find: "        this.#keptForOthers,",
-    replace: "        Infinity,",
+    find: "      this.#keptForOthers,",
+    replace: "      Infinity,",
     tests: ["tests/sharding/shard/replica/horizon_drawing_test.ts"],
   },
   {

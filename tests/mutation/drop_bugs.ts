@@ -55,10 +55,18 @@ export const dropBugs: readonly PlantedBug[] = [
   {
     name: "VACUUM takes an entry before its key",
     file: "storage/mvcc/collect.ts",
-    find: "hasOwner ? keyOfOwner(key) : key",
-    replace: "key",
+    find: "? keyOfOwner(key) : key",
+    replace: "? key : key",
     filter: "An entry stays",
     tests: merges,
+  },
+  {
+    name: "a removal drops a tenant while its write is in flight",
+    file: "server/api/routes/tenants/removal.ts",
+    find: "if (awaited.size === 0) return",
+    replace: "if (awaited.size >= 0) return",
+    filter: "in flight",
+    tests: ["tests/server/api/routes/tenants/tenants_test.ts"],
   },
   {
     name: "VACUUM takes dropped keys within the retention",

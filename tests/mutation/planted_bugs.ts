@@ -245,8 +245,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a version above the watermark is dropped",
     file: "storage/mvcc/collect.ts",
-    find: "this.#horizon = rule?.version ?? this.#horizons.userVersion;",
-    replace: "this.#horizon = rule?.version ?? this.#horizons.userVersion + 40_000;",
+    find: "Math.max(rule?.version ?? userVersion,",
+    replace: "Math.max(rule?.version ?? userVersion + 40_000,",
     tests: simulation,
   },
   {
@@ -372,8 +372,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a version above the horizon of its rule is dropped",
     file: "storage/mvcc/collect.ts",
-    find: "this.#horizon = rule?.version ?? this.#horizons.userVersion;",
-    replace: "this.#horizon = Math.max(rule?.version ?? 0, this.#horizons.userVersion);",
+    find: "Math.max(rule?.version ?? userVersion,",
+    replace: "Math.max(rule?.version ?? 0, userVersion,",
     tests: simulation,
   },
   {
@@ -477,7 +477,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a hold inside a rule's prefix is ignored",
     file: "sharding/shard/replica/horizon_drawing.ts",
-    find: "this.#engine.oldestHeldVersionIn(rule.prefix) ?? Infinity,",
+    find: "this.#engine.oldestHeldVersionIn(prefix) ?? Infinity,",
     replace: "Infinity,",
     tests: simulation,
   },
