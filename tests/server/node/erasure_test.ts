@@ -77,6 +77,19 @@ Deno.test("vacuum removes a deleted value from the statistics", async () => {
   });
 });
 
+Deno.test("the vacuum of one tenant erases its entries from an index on a pattern", async () => {
+  await withNode(async (run, _, folder) => {
+    const must = async (...commands: string[]): Promise<void> => {
+      for (const command of commands) equal((await run(command.split(" "))).exitCode, 0, command);
+    };
+    const put = `put t/a/user/1 {"mail":"${secret}"} -t json`;
+    await must("index create t/*/user/ mail --unique", put, "vacuum");
+    ok(filesWithSecret(new DenoDisk(), folder).length > 0);
+    await must("del t/a/user/1", "retention set t/a/ 0s --yes", "vacuum --prefix t/a/");
+    deepEqual(filesWithSecret(new DenoDisk(), folder), []);
+  });
+});
+
 Deno.test("an indexed value is erased from followers, a witness and the manifests", async () => {
   const world = simWorld();
   const { scheduler } = world;
