@@ -54,9 +54,9 @@ export const cutBugs: readonly PlantedBug[] = [
   {
     name: "explain counts the partitions of others",
     file: "server/api/routes/keys/query_plans.ts",
-    find: "partitionings.filter(isOwn)",
+    find: 'partitionings.filter((rule) => rights.covers("read", keysOf(rule)))',
     replace: "partitionings",
-    tests,
+    tests: ["tests/server/api/routes/keys/query_tenants_test.ts"],
   },
   {
     name: "a watch that catches up tells of keys outside",

@@ -8,10 +8,32 @@ import type { PlantedBug } from "./mutant_runner.ts";
 const sizes = ["tests/storage/reads/range_size_test.ts"];
 const planner = ["tests/sharding/shard/query/planner_test.ts"];
 const plans = ["tests/server/api/routes/keys/query_plans_test.ts"];
+const tenants = ["tests/server/api/routes/keys/query_tenants_test.ts"];
 const odd = { tests: plans, filter: "as a scan does" };
 
 /** The table. */
 export const plannerBugs: readonly PlantedBug[] = [
+  {
+    name: "a neighbor's arrays change a tenant's plan",
+    file: "sharding/shard/query/planner.ts",
+    find: "withOwnArrays(index, store)",
+    replace: "index",
+    tests: tenants,
+  },
+  {
+    name: "a tenant's arrays have no markers",
+    file: "sharding/shard/indexes/entries.ts",
+    find: "arrayFields !== 0 && index.tail !== undefined",
+    replace: "false",
+    tests: tenants,
+  },
+  {
+    name: "a tenant reads the entry of the key that is named like its folder",
+    file: "sharding/shard/query/index_scope.ts",
+    find: "store.entry(span.start, version)?.kind !== EntryKind.value",
+    replace: "true",
+    tests: tenants,
+  },
   {
     name: "the range count forgets the memtable",
     file: "storage/reads/range_size.ts",

@@ -122,6 +122,13 @@ class Documents(NodeTest):
         self.assertRaises(ankylo.GoneError, db.revert, key, erased)
         self.assertEqual(db.revert(key, listed), db.get_entry(key).version)
 
+    def test_index_on_a_pattern(self):
+        db, pattern = self.db, f"{self.prefix}t/*/user/"
+        self.assertEqual(db.create_index(pattern, "n", unique=True).prefix, pattern)
+        db.set_many({f"{self.prefix}t/{tenant}/user/1": {"n": 1} for tenant in "ab"})
+        self.assertRaises(ankylo.NotUniqueError, db.set, f"{self.prefix}t/a/user/2", {"n": 1})
+        self.assertTrue(db.drop_index(pattern, "n"))
+
     def test_indexes(self):
         db, prefix, keys = self.db, self.prefix, self.fill(2)
         for _ in range(2):

@@ -254,10 +254,8 @@ async function partitionsRead(
 ): Promise<{ read: number; of: number } | null> {
   const touches = (spans: Parameters<typeof commonSpans>[0], keys: KeyRange) =>
     commonSpans(spans, [treeRange(keys)]).length > 0;
-  const rules = partitionings.filter((rule) => rights.covers("read", keysOf(rule))).map((rule) => ({
-    ...rule,
-    prefix: userKeyOf(rule.prefix),
-  }))
+  const rules = partitionings.filter((rule) => rights.covers("read", keysOf(rule)))
+    .map((rule) => ({ ...rule, prefix: userKeyOf(rule.prefix) }))
     .filter(({ prefix }) => touches([treeRange(range)], prefixRange(prefix)));
   const spans = keySpansOf(range, query.where);
   const counts = { read: 0, of: 0 };
