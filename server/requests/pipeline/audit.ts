@@ -92,6 +92,8 @@ export class Audit extends AuditFilter {
   readonly #trail: AuditTrail | undefined;
   readonly #keeper: SealKeeper | undefined;
   readonly #allowances = new Map<string, Allowance>();
+  /** The number of allowances after the last sweep. */
+  #keptCount = 0;
   /** An allowance at its fullest, and what it gains in a day. */
   readonly #allowanceBytes: number;
   #floodTimer: Timer | undefined;
@@ -191,10 +193,7 @@ export class Audit extends AuditFilter {
     const name = `${status} ${tenant}`;
     let found = this.#allowances.get(name);
     if (found === undefined) {
-      // Tenants come and go.
-      for (const [other, { atMs: usedAtMs }] of this.#allowances) {
-        if (atMs - usedAtMs > dayMs) this.#allowances.delete(other);
-      }
+      if (this.#allowances.size >= 2 * this.#keptCount) this.#forgetIdleTenants(atMs);
       const rest = { leftBytes: this.#allowanceBytes, count: 0, addresses: new Set<string>() };
       this.#allowances.set(name, found = { tenant: tenant || null, status, atMs, ...rest });
     }
@@ -202,6 +201,13 @@ export class Audit extends AuditFilter {
     found.leftBytes = Math.min(this.#allowanceBytes, found.leftBytes + gainedBytes);
     found.atMs = atMs;
     return found;
+  }
+
+  #forgetIdleTenants(nowMs: number): void {
+    for (const [name, { atMs }] of this.#allowances) {
+      if (nowMs - atMs > dayMs) this.#allowances.delete(name);
+    }
+    this.#keptCount = this.#allowances.size;
   }
 
   /** Counts a request if its allowance is used up. */
