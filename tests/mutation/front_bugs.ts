@@ -33,8 +33,8 @@ export const frontBugs: readonly PlantedBug[] = [
   {
     name: "a front does not wait for a change that it has not heard of",
     file: "server/threads/front_host.ts",
-    find: "if (news.length > 0) commons.changeCount++;",
-    replace: "if (news.length > 0) commons.changeCount = 1;",
+    find: "if (news.length > 0 || tokens !== undefined) commons.changeCount++;",
+    replace: "if (news.length > 0 || tokens !== undefined) commons.changeCount = 1;",
     tests,
   },
   {
