@@ -37,7 +37,7 @@ export function SearchResults({ search, at, isAlone, who }) {
   const [state, setState] = useState({ names: [], scanned: 0, stage: 0, isBusy: true });
   const isOver = useRef(false);
   const scan = async () => {
-    let { names, scanned, stage, start, isCut } = state, readCount = 0, query, cursor, problem;
+    let { names, scanned, stage, start, isCut } = state, readCount = 0, query = {}, cursor, problem;
     const matches = matcherOf(search), matchEnd = names.length + matchCountMax;
     const consistency = isAlone && !at ? "eventual" : undefined;
     const shape = { keys_only: true, limit: pageSize, at: stampAt(Date.parse(at)), consistency };
