@@ -24,7 +24,7 @@ export interface Intended {
 /** Routes that get no requests, by reason. The patterns match `TAG OPERATION`. */
 const excludedRoutes: Readonly<Record<string, RegExp>> = {
   "They describe or change the setup itself":
-    /^(Backup|Cluster|Monitoring|Documentation) |Tokens?$|TokenLimit$|Audit/,
+    /^(Backup|Cluster|Monitoring|Documentation) |Tokens?$|TokenLimit$|Tenant$|Audit/,
   "They need a second cluster": /Links?$/,
   "They report on one node's files and tasks": / (getHolders|listJobs|startCheck|startIndexCheck)$/,
 };
