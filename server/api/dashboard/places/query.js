@@ -5,7 +5,7 @@
  */
 import { ask, queryOf } from "../core/ask.js";
 import { splitFields, totalTitles, withObjectCounts } from "../core/groups.js";
-import { readTuple } from "../core/key_names.js";
+import { nameOf, readTuple } from "../core/key_names.js";
 import { go } from "../core/place.js";
 import { maySome, rightsInWords } from "../core/rights.js";
 import { htm, useEffect, useLayoutEffect, useState } from "../core/view.js";
@@ -132,10 +132,24 @@ function Results({ query: given, run, overview, ...rest }) {
   const update = (changes) => setState((before) => ({ ...before, ...changes }));
   const fields = splitFields(tightenList(query.group)), path = resultPathOf(query);
   const firstPage = isSummary(query) ? path : `${path}&limit=${pageSize}`;
+  const readPage = async () => {
+    if (!cursor) return await ask(firstPage, patience);
+    try {
+      return await ask(`${firstPage}&${queryOf({ cursor })}`, patience);
+    } catch (problem) {
+      if (problem.code !== "cursor_expired" || !state.after) throw problem;
+      return await ask(`${firstPage}&${queryOf({ after: state.after })}`, patience);
+    }
+  };
+  // After an expired cursor, an entry whose sort value has changed can come again.
+  const withPage = (added) => {
+    const names = new Set(added.map(nameOf));
+    return [...entries?.filter((entry) => !names.has(nameOf(entry))) ?? [], ...added];
+  };
   const load = async () => {
     update({ isBusy: true, problem: undefined });
     try {
-      const page = await ask(cursor ? `${firstPage}&${queryOf({ cursor })}` : firstPage, patience);
+      const page = await readPage();
       if (isLocal) update({ readAt: Number.parseInt(page.versionstamp.slice(0, 16), 16) / 1_000 });
       const groupsWith = async (where) => {
         const parameters = { group: tightenList(query.group), where, at: page.versionstamp };
@@ -147,7 +161,7 @@ function Results({ query: given, run, overview, ...rest }) {
             groups: await withObjectCounts(page.groups ?? [page], fields, groupsWith),
             isCut: page.isCut,
           }
-          : { ...page, entries: [...entries ?? [], ...page.entries] },
+          : { ...page, entries: withPage(page.entries) },
       );
       if (!explanation) update({ explanation: await ask(`${firstPage}&explain`, patience) });
       if ((!cursor && page.cursor) || page.groups?.length > 0) {

@@ -86,6 +86,19 @@ async function query({ page, east }: Visit): Promise<void> {
   await click(page, "Run query");
   await click(page, "Show more");
   await sees(page, "h2", "First 200 of 1,501 results");
+  // A sorted list outlives its cursor.
+  const hasCursor = (url: URL) => url.searchParams.has("cursor");
+  await page.route(
+    hasCursor,
+    (route) => route.fulfill({ status: 410, json: { code: "cursor_expired" } }),
+  );
+  await page.getByRole("columnheader", { name: "age" }).getByRole("button").click();
+  await sees(page, "h2", "First 100 of 1,501 results");
+  await click(page, "Show more");
+  await sees(page, "h2", "First 200 of 1,501 results");
+  await page.unroute(hasCursor);
+  await page.getByRole("columnheader", { name: "Key" }).getByRole("button").click();
+  await sees(page, "th[aria-sort]", "Key");
   await page.getByLabel("Conditions").fill("=1");
   await click(page, "Run query");
   await sees(page, "[role=alert]", "where");
