@@ -10,7 +10,7 @@
 import { QuotaRules } from "../../sharding/cluster/state/quota_state.ts";
 import { prefixRange, treeRange } from "../../sharding/shard/model/key_codec.ts";
 import { hashCount, type HashRange } from "../../sharding/shard/model/shard_map.ts";
-import type { Clock, Slices } from "../../storage/env/mod.ts";
+import { type Clock, partitionPoint, type Slices } from "../../storage/env/mod.ts";
 import {
   type DeclaredIndex,
   type Drop,
@@ -70,6 +70,11 @@ interface Tracked {
   measuring: Promise<void> | undefined;
 }
 
+interface Result {
+  readonly sequence: number;
+  readonly row: UsageRow;
+}
+
 /** A prefix is near its limit from this part of the shard's share of it. */
 const nearRatio = 1 / 4;
 const preciseRatio = 0.9;
@@ -92,8 +97,9 @@ export class UsageMeter implements Disposable, WriteObserver {
   readonly #clock: Clock;
   readonly #newId: () => string;
   readonly #observing: Disposable;
-  /** In the order of their results. */
   readonly #tracked = new Map<string, Tracked>();
+  /** In the order of their numbers. One whose prefix has a later result, or was forgotten, is obsolete. */
+  #results: Result[] = [];
   /** With the time of the change, oldest first. */
   readonly #changed = new Map<Tracked, number>();
   /** Those whose usage will change without a write. */
@@ -231,16 +237,11 @@ export class UsageMeter implements Disposable, WriteObserver {
   /** Returns up to `countMax` results that a reader lacks. `known` has its last sequence number by meter. */
   report(known: Readonly<Record<string, number>>, countMax: number): UsageReport {
     const after = known[this.#id] ?? 0;
-    let sequence = after;
-    const rows: UsageRow[] = [];
-    let hasMore = false;
-    for (const tracked of sequence < this.#sequence ? this.#tracked.values() : []) {
-      if (tracked.sequence <= sequence) continue;
-      if ((hasMore = rows.length === countMax)) break;
-      rows.push([tracked.prefix, ...bytesOf(tracked.usage)]);
-      sequence = tracked.sequence;
-    }
-    if (!hasMore) sequence = this.#sequence;
+    const start = partitionPoint(this.#results, ({ sequence }) => sequence <= after);
+    const results = this.#results.slice(start, start + countMax);
+    const hasMore = start + countMax < this.#results.length;
+    const sequence = hasMore ? results[countMax - 1].sequence : this.#sequence;
+    const rows = results.filter((result) => this.#isLatest(result)).map(({ row }) => row);
     const isComplete = this.#pass === undefined && !hasMore;
     const isBusy = this.#isBusy;
     return { ...this.#hashes, meter: this.#id, after, sequence, rows, isComplete, hasMore, isBusy };
@@ -394,8 +395,14 @@ export class UsageMeter implements Disposable, WriteObserver {
     this.#empty[after[0] + after[1] === 0 ? "add" : "delete"](tracked);
     if (sequence > 0 && before[0] === after[0] && before[1] === after[1]) return;
     tracked.sequence = ++this.#sequence;
-    this.#tracked.delete(prefix);
-    this.#tracked.set(prefix, tracked);
+    this.#results.push({ sequence: tracked.sequence, row: [prefix, ...after] });
+    if (this.#results.length > 2 * this.#tracked.size) {
+      this.#results = this.#results.filter((result) => this.#isLatest(result));
+    }
+  }
+
+  #isLatest({ sequence, row: [prefix] }: Result): boolean {
+    return this.#tracked.get(prefix)?.sequence === sequence;
   }
 
   #forget(tracked: Tracked): void {

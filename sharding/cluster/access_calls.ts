@@ -18,7 +18,7 @@
  */
 import { StorageError } from "../../storage/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import { type AccessChange, isOfSecrets } from "./state/access_state.ts";
+import { type AccessChange, emptyAccess, isOfSecrets } from "./state/access_state.ts";
 import type { AdminOutcome } from "./state/member.ts";
 import { allowsWeaker, type OwnSettingsSource, reportedValues } from "./state/member_settings.ts";
 import { memberOfId } from "./state/meta_state.ts";
@@ -76,9 +76,11 @@ export async function awaitMembers(
   }));
 }
 
-/** Writes down that the cluster is closed. After a failure, `PeerBook` repeats the flush. */
+/** Writes down that the cluster is closed, or has quotas. After a failure, `PeerBook` repeats the flush. */
 async function keepClosed({ machine, logger }: ClusterParts): Promise<void> {
-  if (machine.durableState.access?.isClosed === true) return;
+  const [{ isClosed, quotas }, durable] = [machine.state, machine.durableState]
+    .map(({ access = emptyAccess }) => access);
+  if (isClosed === durable.isClosed && (quotas.length === 0 || durable.quotas.length > 0)) return;
   try {
     await machine.flush();
   } catch (error) {

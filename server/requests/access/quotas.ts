@@ -11,11 +11,12 @@ import {
   QuotaRules,
   retainedFactor,
   type ShardBytes,
+  ShardError,
   type UsageQuestion,
   type UsageReport,
   withChanges,
 } from "../../node/mod.ts";
-import { Slices, type Timer } from "../../../storage/env/mod.ts";
+import { ignore, Slices, type Timer, withTimeLimit } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../context/context.ts";
 import { NodeQuestion } from "../context/node_question.ts";
 import { isExceeded, QuotaLimits, type QuotaUse, usedRatioOf } from "./quota_limits.ts";
@@ -27,6 +28,7 @@ const soonMs = 1_000;
 const askMsMax = 2_000;
 /** After the first shard has reported, writes wait this long for the others. */
 const stragglerMsMax = 3_000;
+const catchUpMsMax = 5_000;
 const retryMs = 100;
 const awaitedCountMax = 100_000;
 const askedCountMax = 1_000;
@@ -57,6 +59,8 @@ export class Quotas extends QuotaLimits {
   #unjudged = new Set<string>();
   #shards = new ShardUsage();
   #next: PromiseWithResolvers<void> | undefined;
+  /** Set after a start, while the stored quotas may lack the last changes. */
+  #catchingUp: Promise<void> | undefined;
   #isAsking = false;
   #isRoundDue = false;
   #timer: Timer | undefined;
@@ -80,6 +84,14 @@ export class Quotas extends QuotaLimits {
     if (!cluster.holdsData) return;
     closing.addEventListener("abort", () => this.#timer?.cancel(), { once: true });
     cluster.onAccess(() => this.#follow());
+    if (cluster.access.quotas.length > 0) {
+      this.#catchingUp = cluster
+        .refreshAccess({ deadlineMs: context.clock.monotonicMs() + catchUpMsMax })
+        .catch(ignore(ShardError)).catch(context.onFatal).then(() => {
+          this.#catchingUp = undefined;
+          this.#request();
+        });
+    }
     this.#follow();
   }
 
@@ -97,11 +109,20 @@ export class Quotas extends QuotaLimits {
   async refresh(prefixes: readonly string[]): Promise<void> {
     if (this.rules.quotas.length === 0 && !this.#isAsking) return;
     for (const prefix of prefixes) this.#wanted.add(prefix);
-    do await this.#request(); while (prefixes.some((prefix) => this.#wanted.has(prefix)));
+    do await this.#request().promise; while (prefixes.some((prefix) => this.#wanted.has(prefix)));
   }
 
   override whenKnown(keys: () => readonly string[], deadlineMs: number): Promise<void> | undefined {
     if (this.isKnown) return undefined;
+    if (this.#catchingUp !== undefined) {
+      if (keys().length === 0) return undefined;
+      const { clock } = this.#context;
+      // The write may succeed without the meta group.
+      const limitMs = Math.max(0, deadlineMs - clock.monotonicMs()) / 2;
+      return withTimeLimit(this.#catchingUp, { clock, limitMs }).then(() =>
+        this.#awaitUsage(keys().flatMap((key) => this.rules.prefixesOver(key)), deadlineMs)
+      );
+    }
     const unknown = [...new Set(keys().flatMap((key) => this.rules.prefixesOver(key)))]
       .filter((prefix) => !this.#awaited.has(prefix) && !this.#shards.totalOf(prefix).isComplete);
     return unknown.length === 0 ? undefined : this.#awaitUsage(unknown, deadlineMs);
@@ -124,6 +145,7 @@ export class Quotas extends QuotaLimits {
 
   async #awaitUsage(prefixes: readonly string[], deadlineMs: number): Promise<void> {
     const { clock, closing } = this.#context;
+    if (prefixes.length === 0) return;
     await this.refresh(prefixes);
     while (!this.isKnown && !this.#hasReports) {
       if (closing.aborted || clock.monotonicMs() + retryMs >= deadlineMs) return;
@@ -152,18 +174,23 @@ export class Quotas extends QuotaLimits {
       }
     } else {
       this.#judge(changed);
-      for (const { prefix } of set) this.#wanted.add(prefix);
+      // The last result may be too old for a new or lower limit.
+      for (const { prefix, sizeBytesMax } of set) {
+        if (sizeBytesMax < (before.quotaOf(prefix)?.sizeBytesMax ?? Infinity)) {
+          this.#wanted.add(prefix);
+        }
+      }
     }
     this.onChange?.();
     this.#isRoundDue ||= isExtensive || !this.isKnown || quotas.length === 0;
-    void this.#request();
+    if (this.#isRoundDue || this.#wanted.size > 0) this.#request();
   }
 
-  /** Resolves after a request to the shards that begins later than this call. Never rejects. */
-  #request(): Promise<void> {
-    const { promise } = this.#next ??= Promise.withResolvers();
+  /** Schedules a request to the shards that begins later than this call. Its promise never rejects. */
+  #request(): { readonly promise: Promise<void> } {
+    const next = this.#next ??= Promise.withResolvers();
     if (!this.#isAsking) this.#askWhileWanted().catch(this.#context.onFatal);
-    return promise;
+    return next;
   }
 
   async #askWhileWanted(): Promise<void> {
@@ -182,6 +209,7 @@ export class Quotas extends QuotaLimits {
     const { clock, closing } = this.#context;
     const startMs = clock.monotonicMs();
     const { patterns } = this.rules;
+    const isCaughtUp = this.#catchingUp === undefined;
     const startsRound = this.#isRoundDue;
     this.#isRoundDue = false;
     const prefixes = this.#wanted.values().take(askedCountMax).toArray();
@@ -197,10 +225,11 @@ export class Quotas extends QuotaLimits {
     const isOff = this.rules.quotas.length === 0;
     if (isOff) [this.#shards, this.#firstReportMs] = [new ShardUsage(), Infinity];
     this.isKnown ||= isOff ||
-      (patterns === this.rules.patterns && this.#hasReports && this.#shards.hasAllPrefixes);
+      (isCaughtUp && patterns === this.rules.patterns && this.#hasReports &&
+        this.#shards.hasAllPrefixes);
     if (this.isKnown) this.#awaited.clear();
     this.onChange?.();
-    if (this.#wanted.size > 0 || reports.some(({ hasMore }) => hasMore)) void this.#request();
+    if (this.#wanted.size > 0 || reports.some(({ hasMore }) => hasMore)) this.#request();
     if (!startsRound) return;
     this.#timer?.cancel();
     if (isOff || closing.aborted) return;
@@ -208,7 +237,7 @@ export class Quotas extends QuotaLimits {
     const leftMs = isSoon ? 0 : startMs + everyMs - clock.monotonicMs();
     this.#timer = clock.setTimer(Math.max(soonMs, leftMs), () => {
       this.#isRoundDue = true;
-      void this.#request();
+      this.#request();
     });
   }
 

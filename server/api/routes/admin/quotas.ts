@@ -73,6 +73,7 @@ export function quotaRoutes(quotas: Quotas) {
       traits: traits.dataRead,
       access: "token",
       summary: "List the quotas that the token can read, or the fullest instances of a pattern",
+      parameters: { after: "The `next` of the previous page" },
       query: { prefix: text, after: base64, limit: integerText(1, pageCountMax) },
       answer: quotasSchema,
       async handle(exchange, { prefix = "", after: position, limit = pageCountDefault }) {

@@ -202,7 +202,7 @@ async function runPart(
   const { deadlineMs, caller, context: { database } } = exchange;
   const { operations, request, positions } = part;
   const measuring = exchange.quotas.whenKnown(
-    () => operations.flatMap(({ op, key }) => op === "get" || op === "delete" ? [] : key),
+    () => operations.filter((one) => traitsOf(one)?.runsOverQuota === false).map(({ key }) => key),
     deadlineMs,
   );
   if (measuring !== undefined) await measuring;
