@@ -12,7 +12,7 @@ export const gateSeedCounts = { cluster: 24, switchover: 16 } as const;
 
 /** The percentage of a sweep's simulation time for each simulator. The kinds of dense and plural run divide theirs equally. */
 export const sweepPercentages = {
-  cluster: 38,
+  cluster: 35,
   switchover: 13,
   claims: 5,
   dense: 16,
@@ -24,6 +24,7 @@ export const sweepPercentages = {
   links: 4,
   linkClaims: 2,
   tokens: 3,
+  tenants: 3,
 } as const;
 
 /** A seed that takes longer counts as hung. Time spent waiting for a core is not counted. */

@@ -26,6 +26,7 @@ const { values } = parseArgs({
     "link-claims": { type: "boolean" },
     links: { type: "boolean" },
     tokens: { type: "boolean" },
+    tenants: { type: "boolean" },
     switchover: { type: "boolean" },
     dense: { type: "string" },
     plural: { type: "string" },

@@ -20,6 +20,7 @@ import { pluralKinds, simulatePlural } from "./plural/plural_kinds.ts";
 import { simulate } from "./node/simulate.ts";
 import { simulateEngine } from "./node/simulate_engine.ts";
 import { simulateSwitchover } from "./switchover/simulate_switchover.ts";
+import { simulateTenants } from "./tenants/simulate_tenants.ts";
 
 /** What one seed has done. */
 export interface SeedReport {
@@ -111,6 +112,12 @@ export const simulators: readonly Simulator[] = [
     flags: ["--tokens"],
     weight: sweepPercentages.tokens,
     run: async (seed, tell) => ({ counts: await simulateTokens(seed, tell) }),
+  },
+  {
+    name: "tenants",
+    flags: ["--tenants"],
+    weight: sweepPercentages.tenants,
+    run: async (seed, tell) => ({ counts: await simulateTenants(seed, tell) }),
   },
   ...Object.entries(denseKinds).map(([name, kind], _, kinds): Simulator => ({
     name: `dense: ${name}`,

@@ -59,7 +59,7 @@ export async function canRecover(sites: Sites, image: DiskImage): Promise<boolea
 }
 
 /**
- * Restores the end of a timeline.
+ * Restores a timeline, by default to its end.
  *
  * @param options.beforeStart Runs between the restore and the first start.
  * @param options.isUncounted It can neither read the records of takeovers nor leave a trace.
@@ -68,14 +68,15 @@ export async function canRecover(sites: Sites, image: DiskImage): Promise<boolea
 export async function restore(
   sites: Sites,
   past: string,
-  { beforeStart, isUncounted, from = sites.store, ...options }: SiteOptions & {
+  { beforeStart, isUncounted, from = sites.store, version, ...options }: SiteOptions & {
+    readonly version?: number;
     readonly beforeStart?: () => Promise<unknown>;
     readonly isUncounted?: boolean;
     readonly from?: ObjectStore;
   } = {},
 ): Promise<Site> {
   const store = await withSelectedLogs(from);
-  const { version: to } = await (await RecoveryTargets.read({ store, past })).latest();
+  const to = version ?? (await (await RecoveryTargets.read({ store, past })).latest()).version;
   const target = { store, folder: `${past}/`, to };
   const configuration = await readConfiguration({ ...target, nowMicros: sites.clock.wallMicros() });
   const [host, name] = [hostOf(sites, new DiskImage()), `restored${sites.all.length}`];
