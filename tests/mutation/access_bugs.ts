@@ -15,6 +15,20 @@ export const accessBugs: readonly PlantedBug[] = [
     tests: ["tests/sim/cluster/tokens/simulate_root_tokens_test.ts"],
   },
   {
+    name: "a stale read shows a new tenant its predecessor",
+    file: "server/requests/exchange/exchange.ts",
+    find: "Math.max(this.response.sessionVersion, unrestrictedFrom(this.caller))",
+    replace: "this.response.sessionVersion",
+    tests: ["tests/server/requests/access/history_bounds_test.ts"],
+  },
+  {
+    name: "a sign-up trusts its first scan",
+    file: "server/api/routes/admin/tokens.ts",
+    find: "if (claim !== undefined) await confirmClaim(exchange, claim);",
+    replace: "",
+    tests: ["tests/server/requests/access/sign_up_test.ts"],
+  },
+  {
     name: "one node's file retires a root token",
     file: "sharding/cluster/state/retired_tokens.ts",
     find: "    isMajority(state, removedBy) ||",

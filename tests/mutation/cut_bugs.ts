@@ -19,8 +19,8 @@ export const cutBugs: readonly PlantedBug[] = [
   {
     name: "a cut answer does not say so",
     file: "server/requests/access/cut.ts",
-    find: "exchange.response.isCut = true;",
-    replace: "",
+    find: "exchange.response.isCut = true;\n  return hullOf(parts);",
+    replace: "return hullOf(parts);",
     tests,
   },
   {
