@@ -5,13 +5,16 @@
  */
 import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { parseVersionstamp } from "../../../../server/formats/times.ts";
+import { Caller } from "../../../conformance/caller.ts";
+import { Nodes } from "../../../conformance/nodes.ts";
 import { placedCluster, unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { ConflictingCluster } from "../../../support/sharding/conflicting_cluster.ts";
 import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
+import { isSweep } from "../../../support/share.ts";
 import { fromJson, prefix, toJson } from "../../api/etcd/gateway_client.ts";
 import { SimPort } from "../../api/etcd/sim_port.ts";
 import { eventsIn, hasTold } from "./served_cluster.ts";
-import { type Holder, rootOf } from "./tenant_fixture.ts";
+import { type Grants, type Holder, rootOf, tokenBody } from "./tenant_fixture.ts";
 
 const shop = { "t/shop/": "admin" } as const;
 const secret = { text: "OLD", n: 7_001 };
@@ -161,6 +164,32 @@ for (const [name, succeed] of Object.entries(successions)) {
     }
   });
 }
+
+Deno.test(
+  "HTTP workers and data threads hide a predecessor too",
+  { ignore: !isSweep },
+  async () => {
+    await using nodes = new Nodes();
+    const threads = { shards: "2", dataThreads: "2", httpWorkers: "1", httpWorkersAlways: "true" };
+    const { root } = await nodes.start(threads);
+    const issue = async (by: Caller, name: string, grants: Grants): Promise<Caller> => {
+      const { token } = await by.http("POST /v1/admin/tokens", { body: tokenBody(name, grants) });
+      return new Caller(root.url, token);
+    };
+    const service = await issue(root, "signup", { "t/": "create" });
+    for (const issuer of [root, service]) {
+      const { versionstamp: at } = await root.http("PUT /v1/kv/t/shop/bank", { body: secret });
+      await root.http("DELETE /v1/admin/tenant?prefix=t/shop/");
+      const next = await issue(issuer, "new", shop);
+      const paths = [`kv/t/shop/bank?at=${at}`, `kv?prefix=t/&at=${at}`, "history/t/shop/bank"];
+      for (const path of paths) {
+        match(JSON.stringify(await root.http(`GET /v1/${path}`)), traces);
+        const seen = await next.http(`GET /v1/${path}`).then(JSON.stringify, String);
+        match(seen, /version_vacuumed|key_not_found|"entries":\[\]/);
+      }
+    }
+  },
+);
 
 Deno.test("a token that predates a drop, and a new administrator, still read behind it", async () => {
   await using root = rootOf(await loneNode());
