@@ -73,7 +73,7 @@ export function readsOf(exchange: RequestView): RangeReads {
   const { caller } = exchange;
   const database = meteredReads(exchange);
   const present = readsWithin(exchange, database, caller.rights);
-  const from = unrestrictedFrom(caller);
+  const from = unrestrictedFrom(exchange);
   if (from === 0) return present;
   const atVersion = <Found>(
     range: KeyRange,

@@ -26,6 +26,7 @@ import {
   type WatchEvent,
   type WatchRequest,
 } from "../../node/mod.ts";
+import { isSecondary } from "../../formats/roles.ts";
 import type { WorkerContext } from "../context/context.ts";
 import type { Caller } from "./caller.ts";
 import { Rights } from "./rights.ts";
@@ -65,9 +66,14 @@ export async function boundsOfNewToken(
   };
 }
 
-/** Returns the version from which a caller reads all its keys. */
-export function unrestrictedFrom({ made }: Caller): number {
+/** Returns the oldest version at which a caller's stale read may be served. */
+export function staleVersionMin({ made }: Caller): number {
   return Math.max(made?.historyFrom ?? 0, made?.lastDropVersion ?? 0);
+}
+
+/** Returns the version from which a caller reads all its keys. */
+export function unrestrictedFrom(reader: Reader): number {
+  return Math.max(reader.caller.made?.historyFrom ?? 0, hidingDropsThrough(reader));
 }
 
 /** Returns a version, or the first of the caller's history if that is later. */
@@ -77,18 +83,20 @@ export function raisedVersion({ made }: Caller, version: number): number {
 
 /** Returns the prefixes in a range that are hidden at a version, each with the version at which that ends. */
 export async function hiddenAt(
-  { context: { database }, caller: { made }, deadlineMs }: Reader,
+  reader: Reader,
   range: KeyRange,
   at: number,
 ): Promise<Drop[]> {
+  const { context: { database }, caller: { made }, deadlineMs } = reader;
   const { historyFrom = 0, lastDropVersion = 0 } = made ?? {};
+  const through = hidingDropsThrough(reader);
   const hidden = at < historyFrom ? [{ prefix: "", version: historyFrom }] : [];
-  if (at >= lastDropVersion) return hidden;
+  if (at >= through) return hidden;
   const freshness = { kind: "eventual", sessionVersion: lastDropVersion } as const;
   const drops = userDropsOf(await database.catalog({ deadlineMs, freshness }));
   return hidden.concat(
     drops.filter(({ prefix, version }) =>
-      at < version && version <= lastDropVersion &&
+      at < version && version <= through &&
       commonRange(range, prefixRange(prefix)) !== undefined
     ),
   );
@@ -140,7 +148,8 @@ export async function visibleHistory(
   key: string,
   history: KeyHistory,
 ): Promise<KeyHistory> {
-  const bound = (await keyBoundsOf(reader, key))?.(key);
+  const oldest = history.versions.at(-1)?.version ?? Infinity;
+  const bound = (await keyBoundsOf(reader, key, oldest - 1))?.(key);
   if (bound === undefined) return history;
   const versions = history.versions.filter(({ version }) => version > bound);
   return {
@@ -177,6 +186,18 @@ export async function openVisibleWatch(reader: Reader, request: WatchRequest): P
     requestProgress: watch.requestProgress?.bind(watch),
     close: () => watch.close(),
   };
+}
+
+/**
+ * Returns the version up to which drops hide keys from a caller. The cluster that issued the token may have vacuumed
+ * or erased a drop whose versions its standby still retains, also after a switchover.
+ */
+function hidingDropsThrough({ context: { database }, caller: { made, rights } }: Reader): number {
+  if (made === undefined || rights.isAll) return 0;
+  const { createdAtMicros, lastDropVersion = 0 } = made;
+  const mayBeImported = isSecondary(database.role) ||
+    createdAtMicros < (database.abandoned?.before ?? 0);
+  return Math.max(lastDropVersion, mayBeImported ? createdAtMicros : 0);
 }
 
 function rangeOf(subject: string | KeyRange): KeyRange {

@@ -257,7 +257,7 @@ export const conflictRoutes = tagged("Replication", [
         body: bytes,
       });
       condition ??= await dateCondition(exchange, named.key);
-      if (take === "lost" && (mayBelongToJob(named.key) || unrestrictedFrom(exchange.caller) > 0)) {
+      if (take === "lost" && (mayBelongToJob(named.key) || unrestrictedFrom(exchange) > 0)) {
         condition = await guardLostWrite(exchange, named, condition);
       }
       const command = { kind: "resolve", ...named, take, condition } as const;

@@ -552,7 +552,7 @@ async function answerPage(
   let list: PagedList | undefined;
   if (token !== undefined) {
     checkTimeline(exchange, token);
-    if (token.version < unrestrictedFrom(exchange.caller)) {
+    if (token.version < unrestrictedFrom(exchange)) {
       await cutOldCursor(exchange, token, request);
     }
     list = await leases.resume(listAt(token.version, token.leaseId), deadlineMs);
