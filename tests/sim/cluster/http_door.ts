@@ -76,6 +76,8 @@ export function openDoor(
       indexFigures: (versions) => node.indexFigures(versions),
       settings: node.settings,
       reclaimableBytes: (versions) => node.reclaimableBytes(versions),
+      erase: (erasure) => node.erase(erasure),
+      purgeLog: (options) => node.purgeLog(options),
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       encryption: () => node.encryption(),

@@ -11,7 +11,7 @@ Deno.test("tenants: nobody reads a neighbor's or a predecessor's data, under fau
     "sign-up",
     "reused name",
     "removal",
-    "erasure",
+    "erasure done",
     "not unique",
     "failover",
     "restore",

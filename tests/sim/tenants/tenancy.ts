@@ -109,8 +109,14 @@ export class Tenancy {
       ["removal", "DELETE /v1/admin/tenant"],
       ["erasure", "POST /v1/admin/tenant/erase"],
     ]);
-    // An erasure goes on in the background, beside the next customer.
-    await stage.administer(`${line}?prefix=${this.#prefix}`);
+    let job = await stage.administer(`${line}?prefix=${this.#prefix}`);
     stage.note(what, this.#prefix);
+    // The other erasures go on beside the next customer.
+    if (stage.sites.random.below(2) === 0) return;
+    for (let left = 10; job.state === "running" && left > 0; left--) {
+      await stage.sites.clock.sleep(500);
+      job = await stage.send(rootToken, `GET /v1/admin/jobs/${job.id}`);
+    }
+    if (job.state !== undefined) stage.note(`erasure ${job.state}`, job.reason ?? "");
   }
 }
