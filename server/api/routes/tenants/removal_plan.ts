@@ -80,8 +80,15 @@ export async function planRemoval(exchange: MainExchange, prefix = ""): Promise<
   ];
   const rules = all.filter((rule) => rule.prefix.startsWith(prefix));
   const heads = headsOf(all, catalog);
+  const isDeclared = heads.some((head) => tenantOf(head, prefix) === prefix);
   if (!rights.isAll) {
-    // Otherwise a tenant's own administrator could remove the rules that bind its folders.
+    // Without these two checks, a tenant's own administrator could remove the rules that bind its folders.
+    if (!isDeclared) {
+      throw forbidden(
+        "admin",
+        "all keys, unless a pattern or partitioning rule declares the tenant",
+      );
+    }
     if (enclosing.every((outer) => heads.some((head) => tenantOf(head, outer) !== undefined))) {
       throw forbidden("admin", "the prefix that encloses the tenants");
     }
@@ -90,7 +97,7 @@ export async function planRemoval(exchange: MainExchange, prefix = ""): Promise<
       throw forbidden("admin", "all keys to remove the tenant's retention rules or policies");
     }
   }
-  if (!heads.some((head) => tenantOf(head, prefix) === prefix)) checkIsNoHead(prefix, rules);
+  if (!isDeclared) checkIsNoHead(prefix, rules);
   if (links?.prefixes.some((linked) => overlaps(linked, prefix))) {
     const message = `Cannot remove ${keyShown(prefix)}: links do not replicate drops. ` +
       "Use `ankylo del --prefix` and `ankylo token revoke`, or remove the link first";

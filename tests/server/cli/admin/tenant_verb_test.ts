@@ -153,6 +153,19 @@ Deno.test("only an administrator of the prefix above the tenants removes one", (
     match(stderr, /prefix: 1 that this token does not administer/);
   }));
 
+Deno.test("a limited administrator removes only a tenant that a rule declares", () =>
+  withOperator(async ({ ankylo, must, issue }) => {
+    await must("quota set t/a/user/ 1GiB", "index create t/a/user/ mail --unique");
+    const [own, admin] = [await issue("own --admin t/a/"), await issue("admin --admin t/")];
+    const remove = async (prefix: string, token: string): Promise<string> =>
+      (await ankylo(`tenant remove ${prefix} --yes --token ${token}`)).stderr;
+    match(await remove("t/a/user/", own), /forbidden/);
+    match(await remove("t/a/", admin), /forbidden/);
+    await must("quota set t/*/ 1GiB");
+    match(await remove("t/a/user/", admin), /forbidden/);
+    match(await must(`tenant remove t/a/ --yes --token ${admin}`), /index on.*\nquota on/);
+  }));
+
 Deno.test("tenant remove keeps an index on a pattern, frees its values, and drops the tenant's own", () =>
   withOperator(async ({ ankylo, must }) => {
     const put = (key: string): string => `put ${key} {"mail":1} -t json`;
