@@ -27,6 +27,7 @@ import {
 import {
   countAtOrBefore,
   endOfPrefix,
+  ruleHorizonOf,
   rulesIn,
   touchesPrefix,
   type TreeRange,
@@ -63,6 +64,8 @@ export function isPassed(
   if (version > horizons.userVersion) return false;
   // The catalog has forgotten the prefix of a dropped index.
   const keys = prefix[0] === indexSpace ? userSpace : prefix;
+  // Much cheaper, and decides for the thousands of drops that one long rule can keep.
+  if (version > ruleHorizonOf(horizons, keys)) return false;
   const { covering, inside } = rulesIn(horizons, { start: keys, end: endOfPrefix(keys) });
   return version <= (covering?.version ?? version) &&
     inside.every((rule) => version <= rule.version);

@@ -13,7 +13,8 @@
  *
  *  1. The horizon of no key ever falls.
  *  2. Rules are in order of their prefixes, each prefix once, at most `ruleCountMax` of them. A shard that
- *     keeps retired rules for longer than the first shard may have more. Derived rules do not count.
+ *     keeps retired rules for longer than the first shard may have more. Derived rules count only beyond
+ *     `derivedCountMax`.
  *
  * @module
  */
@@ -51,7 +52,10 @@ export const ruleCountMax = 256;
 /** Longest prefix of a rule, in bytes. */
 export const rulePrefixSizeBytesMax = 256;
 
-/** Beyond this number, a derived rule goes even if that shortens the history that a pattern keeps by count. */
+/**
+ * Beyond this number, derived rules count against the limit of new rules, and one goes even if that shortens the
+ * history that a pattern keeps by count.
+ */
 const derivedCountMax = 256;
 
 /** For each list of rules, the watermark below which `withoutSpentRules` does not change it. */
@@ -73,7 +77,10 @@ export function withRule(
   const { prefix, term, countMax = ruleCountMax } = rule;
   const { rules } = horizons;
   const others = rules.filter((one) => one.prefix !== prefix);
-  if (others.filter(({ isDerived }) => !isDerived).length >= countMax) return undefined;
+  const derivedCount = others.filter(({ isDerived }) => isDerived).length;
+  const isNew = others.length === rules.length;
+  const freeCount = isNew ? Math.min(derivedCount, derivedCountMax) : derivedCount;
+  if (others.length - freeCount >= countMax) return undefined;
   const pattern = term.isPattern
     ? treePatternOf(prefix)
     : rules.find((one) => one.prefix === prefix)?.pattern;

@@ -108,6 +108,23 @@ Deno.test("a range within one tenant depends on neither a neighbor's rule nor a 
   equal(shard.pass(10).horizons.floors, undefined);
 });
 
+Deno.test("removed exceptions cannot add rules without a limit", () => {
+  const shard = new Shard().set("t/*/", timed(900)).pass(100);
+  for (let count = 0; count < 520; count++) {
+    const { horizons } = shard;
+    const added = withRule(horizons, { prefix: `kt/${count}/`, term: timed(0) }) ?? horizons;
+    const rules = added.rules.map((rule) =>
+      rule.retentionMicros === 0
+        ? { ...rule, isDerived: true as const, retentionMicros: 900, version: 1_100 }
+        : rule
+    );
+    shard.horizons = { ...added, rules };
+  }
+  equal(shard.horizons.rules.length, 512);
+  equal(ruleOf(shard.set("t/*/", timed(800)).horizons, "kt/a/")?.retentionMicros, 800);
+  equal(shard.pass(900).pass(0).set("t/a/", timed(0)).horizons.rules.length, 2);
+});
+
 const keys = ["t", "u"].flatMap((first) =>
   ["a", "ab", "b", ""].flatMap((second) =>
     ["", "/", "/x", "/x/1", "/x/y/1", "/y/1"].map((rest) => `${first}/${second}${rest}`)
