@@ -7,7 +7,7 @@
  */
 import { ConsensusError } from "../../consensus/mod.ts";
 import { type Clock, ignore } from "../../storage/env/mod.ts";
-import { type Drop, isErased } from "../../storage/mod.ts";
+import { type Drop, dropsOf, isErased } from "../../storage/mod.ts";
 import {
   type Erasure,
   findClaims,
@@ -16,6 +16,7 @@ import {
 } from "../../sharding/shard/maintenance/traces.ts";
 import { prefixRange, treeKeyOf, treeRange } from "../../sharding/shard/model/key_codec.ts";
 import type { ShardParts } from "./shard.ts";
+import type { ShardSet } from "./shard_set.ts";
 
 /** A time for pins of short reads to end, and for archives to catch up. */
 const floorMsMax = 5_000;
@@ -26,15 +27,22 @@ const claimsPerCommand = 64;
 
 /** Returns the kinds of entries that remain. @throws {StorageError} `disk_full`, `io`, `corruption`, `closed`. */
 export async function erase(
-  shards: readonly ShardParts[],
+  shardSet: Pick<ShardSet, "serving" | "isSettled">,
   erasure: Erasure,
   clock: Clock,
 ): Promise<TraceKind[]> {
+  const shards = shardSet.serving;
   const floor = { prefix: treeKeyOf(erasure.prefix), version: erasure.version };
   await Promise.all(shards.map((shard) => awaitFloor(shard, floor, clock)));
   const kinds = new Set<TraceKind>();
   for (const shard of shards) {
+    // A replica that is being filled may receive the keys after the search.
+    const { lifecycle, lastVersion } = shard.replica;
+    if (!lifecycle.isWhole || lastVersion < erasure.version) kinds.add("shardCopies");
     for (const kind of await eraseShard(shard, erasure)) kinds.add(kind);
+  }
+  if (!shardSet.isSettled || shardSet.serving.some((shard) => !shards.includes(shard))) {
+    kinds.add("shardCopies");
   }
   return [...kinds];
 }
@@ -48,7 +56,14 @@ async function awaitFloor(
   const isRaised = (): boolean => isErased(floor, engine.applied.horizons);
   while (!isRaised() && clock.monotonicMs() < endMs) {
     // After a change of leader, the next one tries.
-    if (replica.isLeading) await upkeep.raiseFloor(floor).catch(ignore(ConsensusError));
+    if (replica.isLeading) {
+      // Each run has a new drop. If pins or a slow archive always hold that back, it erases those of earlier runs.
+      const { horizons } = engine.applied;
+      const earlier = dropsOf(horizons).filter((drop) =>
+        drop.prefix === floor.prefix && drop.version < floor.version && !isErased(drop, horizons)
+      );
+      await upkeep.raiseFloor([...earlier, floor]).catch(ignore(ConsensusError));
+    }
     if (!isRaised()) await clock.sleep(pollMs);
   }
 }

@@ -20,6 +20,7 @@ import type { OffsetRecorder } from "./offset_recorder.ts";
 import type { NodeServingGate } from "./serving_gate.ts";
 import type { ShardParts } from "./shard.ts";
 import type { StatisticsSources } from "./statistics.ts";
+import type { ShardSet } from "./shard_set.ts";
 
 /** Everything below the database of a node. `startup/start_node.ts` collects it. */
 export interface NodeParts extends StatisticsSources {
@@ -34,7 +35,7 @@ export interface NodeParts extends StatisticsSources {
   readonly metaGroup:
     & Pick<ShardParts["group"], "statistics" | "membership" | "snapshotFailure">
     & GroupView;
-  readonly shardSet: { readonly failure: string | undefined };
+  readonly shardSet: Pick<ShardSet, "failure" | "serving" | "isSettled">;
   /** The trees of all local shards, including those that do not serve yet. */
   readonly trees: readonly Engine[];
   readonly archives: Archives;

@@ -119,6 +119,11 @@ export class ShardSet {
     return [...this.#serving, ...this.#coming];
   }
 
+  /** Whether only the serving shards have files here. */
+  get isSettled(): boolean {
+    return this.#coming.length === 0 && this.#leaving.size === 0;
+  }
+
   /** Returns a serving or a coming shard. */
   get(groupId: number): ShardParts | undefined {
     return this.#byId.get(groupId);

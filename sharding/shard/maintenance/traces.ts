@@ -44,7 +44,9 @@ export type TraceKind =
   | "changeLog"
   | "idempotencyRecords"
   | "leases"
-  | "linkRecords";
+  | "linkRecords"
+  /** Replicas that were not searched, or not in their final state. */
+  | "shardCopies";
 
 /** A range of tree keys that has traces. */
 export interface Trace {

@@ -188,11 +188,13 @@ export class Upkeep {
     await this.#config.engine.flush();
   }
 
-  /** Erases the keys that a drop hides, and raises all other horizons. Does nothing while they are still needed. */
-  async raiseFloor(floor: Drop): Promise<void> {
+  /** Erases the keys of the last of some drops that nothing holds back, if any, and raises all other horizons. */
+  async raiseFloor(drops: readonly Drop[]): Promise<void> {
     const { replica } = this.#config;
     // A shard that a split is filling will get the horizons of its sources.
-    if (!replica.lifecycle.isWhole || !replica.drawFloor(floor)) return;
+    if (!replica.lifecycle.isWhole) return;
+    const floor = drops.findLast((drop) => replica.drawFloor(drop));
+    if (floor === undefined) return;
     await this.#propose({ kind: "advance", horizons: replica.drawRuleHorizons(), floors: [floor] });
   }
 

@@ -59,6 +59,7 @@ const reasons: Readonly<Record<LocalKind, string>> = {
   leases: `leases name the keys; revoke any that remain, and ${afterRetention}`,
   linkRecords:
     `a former link has records of the keys; dismiss their conflicts, and ${afterRetention}`,
+  shardCopies: "a shard is being split, merged or moved, or is behind; erase again afterwards",
   auditLog: "the audit log names keys until its files are rotated out",
 };
 
@@ -87,8 +88,13 @@ export class TenantEraser {
     });
   }
 
-  /** Returns what remains; nothing if the erasure is complete. @throws {ShardError} */
-  async erase(erasure: Erasure): Promise<Remnant[]> {
+  /**
+   * Returns what remains; nothing if the erasure is complete.
+   *
+   * @param unconfirmed The members on which a revoked token may have written after the drop.
+   * @throws {ShardError}
+   */
+  async erase(erasure: Erasure, unconfirmed: readonly string[]): Promise<Remnant[]> {
     const { context } = this.#server;
     const deadlineMs = context.clock.monotonicMs() + vacuumMsMax;
     // Followers wait for their leaders, so this member cannot wait for the others first.
@@ -105,7 +111,8 @@ export class TenantEraser {
       const keeping = [...reports].filter(([, { kinds }]) => kinds.includes(kind));
       add(kind, keeping.map(([name]) => name), reason);
     }
-    add("node", this.#question.missingFrom(reports), "no response; erase again once it is back");
+    const missing = new Set([...unconfirmed, ...this.#question.missingFrom(reports)]);
+    add("node", [...missing], "no response; erase again once it is back");
     for (const [name, { failure }] of reports) if (failure) add("node", [name], failure);
     const isHeld = remnants.some(({ kind }) => kind === "values");
     add("raftLog", await this.#purge.run(), "log files contain the writes; erase again");

@@ -125,7 +125,10 @@ export function tenantRoutes(
         return jobs.start(exchange, {
           kind: "erasure",
           parameters: { ...prefixDetails(prefix), versionstamp: removed.versionstamp },
-          run: async () => ({ ...removed, remnants: await eraser.erase(erasure) }),
+          run: async () => ({
+            ...removed,
+            remnants: await eraser.erase(erasure, removal.missingNodes),
+          }),
         });
       },
     }),

@@ -1,52 +1,11 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import type { Remnant } from "../../../../../server/api/routes/tenants/erasure.ts";
 import { removalCountMax } from "../../../../../server/api/routes/tenants/removal_plan.ts";
 import { parseVersionstamp } from "../../../../../server/formats/times.ts";
 import { reshard } from "../../../../sharding/resharding/resharded_cluster.ts";
 import { commit } from "../../../../sharding/router/placed_cluster.ts";
 import { setLinks } from "../../../backup/linked_history.ts";
-import { dataDirectory } from "../../../../sim/node/single_node.ts";
-import { ArchivedCluster } from "../../../backup/archive_fixture.ts";
-import { filesWith } from "../../../node/files_with.ts";
-import {
-  type Answered,
-  eventsIn,
-  hasTold,
-  ServedCluster,
-} from "../../../requests/access/served_cluster.ts";
-
-const value = "Vq7wXk29vBn4Lp0sHd83";
-const name = "Nq3rTz81mCa5Ky6fGe27";
-
-/** Three nodes with two shards. */
-async function open({ isArchiving = false, names = ["a", "b", "c"] } = {}) {
-  const cluster = ArchivedCluster.closed(names, { shardCount: 2, retentionMs: 120_000 });
-  await cluster.start(names.map((one) => [one, undefined]), { isArchiving });
-  const served = new ServedCluster(cluster, {}, { hasRealNodes: true });
-  const must = async (line: string, body?: unknown, token = "root"): Promise<Answered> => {
-    const [method, path] = line.split(" ");
-    const answer = await served.send(token, { method, path, body });
-    ok(answer.status < 300, `${line}: ${answer.text}`);
-    return answer;
-  };
-  const finish = async (line: string, body?: unknown) => {
-    let { body: job } = await must(line, body);
-    for (; job.state === "running"; job = (await must(`GET /v1/admin/jobs/${job.id}`)).body) {
-      await cluster.run(200);
-    }
-    equal(job.state, "done", job.reason);
-    return job.result;
-  };
-  /** Returns the names of what remains, by kind. */
-  const erase = async (): Promise<Record<string, readonly string[]>> => {
-    const { remnants } = await finish("POST /v1/admin/tenant/erase?prefix=t/a/");
-    return Object.fromEntries(remnants.map(({ kind, names }: Remnant) => [kind, names.toSorted()]));
-  };
-  const files = (text: string): string[] =>
-    [...cluster.members.values()].flatMap(({ disk }) => filesWith(text, disk, dataDirectory));
-  const close = () => served[Symbol.asyncDispose]();
-  return { cluster, served, must, finish, erase, files, [Symbol.asyncDispose]: close };
-}
+import { type Answered, eventsIn, hasTold } from "../../../requests/access/served_cluster.ts";
+import { name, open, value } from "./tenant_cluster.ts";
 
 Deno.test("an erasure leaves a tenant's data in no route and no file, or names what keeps it", async () => {
   await using all = await open();
