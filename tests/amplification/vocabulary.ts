@@ -106,7 +106,7 @@ export const vocabulary: Readonly<Record<string, Word>> = {
 /** Inputs that are not added to a request, by reason. The patterns match `OPERATION NAME`. */
 export const omittedInputs: Readonly<Record<string, RegExp>> = {
   "Another input selects the same data":
-    / (\w+Base64|start|end|all|cursor|renew|Last-Event-ID|Ankylo-Session|unchangedSince)$|^(getEvents|listQuotas|listQueues|listPartitions|listDivergedWrites) after$/,
+    / (\w+Base64|start|end|all|cursor|renew|Last-Event-ID|Ankylo-Session|unchangedSince)$|^(getEvents|listQuotas|listQueues|listPartitions|listDivergedWrites|listTokens) after$|^listTokens only$/,
   "It only chooses a replica, a time or a name":
     / (consistency|max_\w+|wait|progress|Ankylo-(Timeout|Retry-Scope)|X-Request-Id|label|delay|due|backoff|attempts|window|before|keepOld|etcdId|reason|requestsPerSecond|target)$|^getKey after$/,
   "It only narrows a report about nodes":
