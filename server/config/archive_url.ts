@@ -4,7 +4,7 @@
  * @module
  */
 import { parseBoolean } from "../formats/booleans.ts";
-import { urlOfPath } from "./file_urls.ts";
+import { relativePathOf, urlOfPath } from "./file_urls.ts";
 
 /** The URL parameters that set the backup policy of an archive. */
 export const policyParameters: readonly string[] = [
@@ -57,14 +57,9 @@ function isPlainPath(text: string): boolean {
 }
 
 function resolved(url: string, resolvePath: (path: string) => string): string {
-  if (!/^file:[^/#][^#]*$/.test(url)) return url;
-  let path: string;
-  try {
-    path = decodeURIComponent(url.slice("file:".length));
-  } catch {
-    // Opening the archive reports the invalid escape.
-    return url;
-  }
+  const path = relativePathOf(url);
+  // Opening the archive reports an invalid escape.
+  if (path === undefined) return url;
   const found = resolvePath(path);
   return found === path ? url : urlOfPath(found);
 }

@@ -45,3 +45,13 @@ export function pathOfUrl(url: string, directory: string, windows = isWindowsHos
     fileURLToPath(new URL(`file:${rest}`, base), { windows }),
   );
 }
+
+/** Returns the path of `file:FOLDER`, a form that URLs lack; undefined for other URLs and for an invalid escape. */
+export function relativePathOf(url: string): string | undefined {
+  const path = /^file:([^/#][^#]*)$/.exec(url)?.[1];
+  try {
+    return path && decodeURIComponent(path);
+  } catch {
+    return undefined;
+  }
+}
