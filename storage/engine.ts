@@ -572,6 +572,7 @@ export class Engine {
     return rangeSize(range, {
       live: () => this.cursor({ start, end, version, pauseAfterCount: passedCountMax }),
       memtables,
+      drops,
       runs: () =>
         runsInside(this.#files.readable, range)
           .map(({ tables }) => tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax))),

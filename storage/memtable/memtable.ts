@@ -157,8 +157,16 @@ export class Memtable {
     };
   }
 
-  /** Estimates the keys that a range gains by this memtable, which may be negative, and their bytes. */
-  sizeBetween(start: string, end: string): { count: number; sizeBytes: number } {
+  /**
+   * Estimates the keys that a range gains by this memtable, which may be negative, and their bytes.
+   *
+   * @param droppedThrough Returns the version up to which the entries of a key are not counted.
+   */
+  sizeBetween(
+    start: string,
+    end: string,
+    droppedThrough?: (key: string) => number,
+  ): { count: number; sizeBytes: number } {
     const rows = this.#rows;
     const leaves = this.#tree.leavesBetween(start, end);
     const size = { count: 0, sizeBytes: 0 };
@@ -166,9 +174,11 @@ export class Memtable {
       for (let slot = 0; slot < keys.length; slot++) {
         if (keys[slot] < start || keys[slot] >= end) continue;
         const head = heads[slot];
-        if (rows.kinds[head] === EntryKind.value) size.count += weight;
+        const dropped = droppedThrough?.(keys[slot]) ?? 0;
+        const kindOf = (row: number) => rows.versions[row] > dropped ? rows.kinds[row] : undefined;
+        if (kindOf(head) === EntryKind.value) size.count += weight;
         // It hides a value that is older than the memtable.
-        if (rows.kinds[rows.oldest(head)] === EntryKind.tombstone) size.count -= weight;
+        if (kindOf(rows.oldest(head)) === EntryKind.tombstone) size.count -= weight;
         size.sizeBytes += weight * (keys[slot].length + rows.sizes[head]);
       }
     };

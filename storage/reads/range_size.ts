@@ -6,16 +6,21 @@
  *
  * A rough size reads no large block, and takes each for one value.
  *
- * Limits of the estimate: a key with values in several runs counts in each, and values count until VACUUM takes
- * them if they have expired, or are dropped and share a table with others.
+ * Dropped entries are not counted: by narrowing a range, the next owner of a prefix could find their keys and indexed
+ * values. Their bytes count if they share a table with others.
+ *
+ * Limits of the estimate: a key with values in several runs counts in each, and expired values count until VACUUM
+ * takes them.
  *
  * Source: MyRocks, whose estimates have forgotten the memtable, counted deletes, and missed ranges inside one block.
  *
  * @module
  */
+import type { Drop } from "../model/catalog.ts";
 import { EntryKind, versionMax } from "../model/cursor.ts";
 import { type Block, BlockCursor } from "../sstable/block_reader.ts";
 import type { Memtable } from "../memtable/memtable.ts";
+import { hiddenThrough } from "../mvcc/drops.ts";
 import { mapReads } from "./read_ahead.ts";
 import type { SstableReader } from "./sstable_reader.ts";
 import type { VisibleCursor } from "./visible_cursor.ts";
@@ -50,7 +55,7 @@ export const passedCountMax = 256;
 
 const probedBlockCount = 2;
 /** The sizes of cached blocks that lay wholly in a range. A planner asks for the same ones again and again. */
-const wholeSizes = new WeakMap<Block, BlockSize>();
+const wholeSizes = new WeakMap<Block, BlockSize & { readonly drops: readonly Drop[] }>();
 /** Places of keys in tables. Quotas ask for the same ones again and again. */
 const offsets = new WeakMap<SstableReader, Map<string, number>>();
 const offsetCountMax = 1_024;
@@ -65,9 +70,10 @@ const offsetCountMax = 1_024;
 export function rangeSize(range: MeasuredRange, parts: {
   live(): VisibleCursor;
   readonly memtables: readonly Memtable[];
+  readonly drops: readonly Drop[];
   runs(): readonly (readonly SstableReader[])[];
 }): RangeSize {
-  const { memtables, runs } = parts;
+  const { memtables, drops, runs } = parts;
   const first = { count: 0, sizeBytes: 0 };
   const isCounted = range.isRough !== true ||
     !runs().some((tables) => tables.some((table) => beginsWithLargeBlocks(table, range)));
@@ -83,9 +89,10 @@ export function rangeSize(range: MeasuredRange, parts: {
       live.close();
     }
   }
+  const droppedThrough = (key: string): number => hiddenThrough(drops, key, versionMax);
   const { count, sizeBytes } = sumOfSizes([
-    ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end)),
-    ...mapReads(runs(), (tables) => sizeInRun(tables, range)),
+    ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end, droppedThrough)),
+    ...mapReads(runs(), (tables) => sizeInRun(tables, range, drops)),
   ]);
   return { count: Math.max(first.count, Math.round(count)), sizeBytes: Math.round(sizeBytes) };
 }
@@ -121,7 +128,7 @@ export function offsetOf(table: SstableReader, key: string): number {
   if (offset === undefined) {
     const { index } = table;
     const block = index.find(key, versionMax);
-    const before = sizeInBlock(table, block, { start: "", end: key });
+    const before = sizeInBlock(table, block, { range: { start: "", end: key }, drops: [] });
     known.set(key, offset = index.handleOf(block).offset + before.sizeBytes);
   }
   return offset;
@@ -137,7 +144,11 @@ export function sumOfSizes(sizes: readonly RangeSize[]): RangeSize {
   return sum;
 }
 
-function sizeInRun(tables: readonly SstableReader[], range: MeasuredRange): RangeSize {
+function sizeInRun(
+  tables: readonly SstableReader[],
+  range: MeasuredRange,
+  drops: readonly Drop[],
+): RangeSize {
   let blockCount = 0;
   let storedBytes = 0;
   const pieces = tables.map((table) => {
@@ -155,7 +166,7 @@ function sizeInRun(tables: readonly SstableReader[], range: MeasuredRange): Rang
       return { count: 1, sizeBytes, storedBytes: sizeBytes };
     }
     const isInner = place > 0 && place < blockCount - 1;
-    return sizeInBlock(table, block, isInner ? undefined : range);
+    return sizeInBlock(table, block, { range: isInner ? undefined : range, drops });
   };
   if (blockCount <= 2 + probedBlockCount) {
     return sumOfSizes(mapReads([...Array(blockCount).keys()], read));
@@ -174,11 +185,15 @@ function sizeInRun(tables: readonly SstableReader[], range: MeasuredRange): Rang
   }]);
 }
 
-/** @param range Undefined for the whole block. */
-function sizeInBlock(table: SstableReader, block: number, range: Bounds | undefined): BlockSize {
+/** @param options.range Undefined for the whole block. */
+function sizeInBlock(
+  table: SstableReader,
+  block: number,
+  { range, drops }: { readonly range: Bounds | undefined; readonly drops: readonly Drop[] },
+): BlockSize {
   const loaded = table.loadBlock(block, true);
   const known = range === undefined ? wholeSizes.get(loaded) : undefined;
-  if (known !== undefined) return known;
+  if (known?.drops === drops) return known;
   const { start = "", end = "\uffff" } = range ?? {};
   const cursor = new BlockCursor();
   cursor.setBlock(loaded);
@@ -188,10 +203,11 @@ function sizeInBlock(table: SstableReader, block: number, range: Bounds | undefi
   for (cursor.seek(start, versionMax); cursor.isValid && cursor.key < end;) {
     const { key } = cursor;
     firstAt ??= cursor.valueStart;
-    if (cursor.kind === EntryKind.value) count++;
-    let oldestKind = cursor.kind;
+    const dropped = hiddenThrough(drops, key, versionMax);
+    if (cursor.kind === EntryKind.value && cursor.version > dropped) count++;
+    let oldestKind: EntryKind | undefined;
     for (; cursor.isValid && cursor.key === key; cursor.next()) {
-      oldestKind = cursor.kind;
+      oldestKind = cursor.version > dropped ? cursor.kind : undefined;
       lastAt = cursor.valueEnd;
     }
     // It hides a value of an older run.
@@ -200,6 +216,6 @@ function sizeInBlock(table: SstableReader, block: number, range: Bounds | undefi
   const storedBytes = table.index.handleOf(block).sizeBytes;
   const share = (lastAt - (firstAt ?? 0)) / loaded.entriesEnd;
   const size = { count, sizeBytes: share * storedBytes, storedBytes };
-  if (range === undefined) wholeSizes.set(loaded, size);
+  if (range === undefined) wholeSizes.set(loaded, { ...size, drops });
   return size;
 }

@@ -37,7 +37,8 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "the range count forgets the memtable",
     file: "storage/reads/range_size.ts",
-    find: "    ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end)),\n",
+    find:
+      "    ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end, droppedThrough)),\n",
     replace: "",
     tests: sizes,
   },

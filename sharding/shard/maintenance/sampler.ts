@@ -19,7 +19,7 @@ import { checkDeadline, resharding } from "../model/failures.ts";
 import { prefixRange, treeKeyOf, treeRange, userKeyOf } from "../model/key_codec.ts";
 import { pause } from "../model/pause.ts";
 import type { Replica } from "../replica/replica.ts";
-import { Reservoir } from "../statistics/reservoir.ts";
+import { type KeptEntry, Reservoir } from "../statistics/reservoir.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 
 /** Dependencies of a {@linkcode Sampler}. */
@@ -142,7 +142,7 @@ export class Sampler {
     // A draw that is under way may have read older values.
     await this.#turn;
     for (const shard of this.#whole()) {
-      for (const [sampled, { entries, changed }] of [...keptOf(shard)]) {
+      for (const [sampled, { reservoir: { entries }, changed }] of [...keptOf(shard)]) {
         const isStale = changed > 0 && entries.some(({ key }) => key.startsWith(prefix));
         if (isStale) await this.#renew(shard, sampled, 1);
       }
@@ -338,6 +338,15 @@ function keptOf({ replica }: SampledShard): ReadonlyMap<string, DrawnSample> {
   return replica.samples as ReadonlyMap<string, Sample> as ReadonlyMap<string, DrawnSample>;
 }
 
+/** The entries of a reservoir that no drop has removed. */
+interface Survivors {
+  readonly entries: readonly KeptEntry[];
+  readonly expiries: readonly number[];
+  /** The inputs from which they were found. */
+  readonly drawn: readonly KeptEntry[];
+  readonly drops: readonly Drop[];
+}
+
 /** A sample, and what has happened to its entries. */
 class DrawnSample implements Sample {
   /** Blocks could not be read. It is used, but drawn again. */
@@ -348,8 +357,9 @@ class DrawnSample implements Sample {
   readonly #clock: Clock;
   readonly #onStale: () => void;
   readonly #drawnMs: number;
-  /** The versions at which entries go without a write, and what they were found from. */
-  #ends: { versions: number[]; entries: unknown; drops: readonly Drop[] } | undefined;
+  /** Remembered because the tree may forget a drop before the sample is drawn again. */
+  readonly #dropped = new WeakSet<KeptEntry>();
+  #survivors: Survivors | undefined;
 
   constructor(
     parts: Pick<DrawnSample, "reservoir" | "tally"> & Pick<SampledShard, "replica"> & {
@@ -365,8 +375,9 @@ class DrawnSample implements Sample {
     this.#drawnMs = parts.clock.monotonicMs();
   }
 
+  /** Omits dropped entries, so that they affect no plan of the next tenant with that prefix. */
   get entries(): readonly SampledEntry[] {
-    return this.reservoir.entries;
+    return this.#currentSurvivors().entries;
   }
 
   get weight(): number {
@@ -378,7 +389,7 @@ class DrawnSample implements Sample {
   }
 
   get changed(): number {
-    const { weight, entries, tally } = this;
+    const { weight, reservoir: { entries }, tally } = this;
     const changedCount = tally.count + weight * this.#goneCount();
     const changed = Math.min(1, changedCount / Math.max(1, weight * entries.length));
     // Entries expire though nothing is applied.
@@ -388,17 +399,23 @@ class DrawnSample implements Sample {
 
   /** Counts the entries that have expired or were dropped. */
   #goneCount(): number {
-    const { entries } = this.reservoir;
-    const { drops } = this.#replica.catalog;
-    if (this.#ends?.entries !== entries || this.#ends.drops !== drops) {
-      const versions = entries.map(({ key, version, due }) =>
-        version <= hiddenThrough(drops, treeKeyOf(key), Infinity) ? 0 : due
-      );
-      this.#ends = { versions: versions.filter(Number.isFinite), entries, drops };
-    }
-    const { versions } = this.#ends;
-    if (versions.length === 0) return 0;
+    const { entries, expiries, drawn } = this.#currentSurvivors();
+    const droppedCount = drawn.length - entries.length;
+    if (expiries.length === 0) return droppedCount;
     const { versionNow } = this.#replica;
-    return versions.reduce((count, version) => count + Number(version <= versionNow), 0);
+    return expiries.reduce((count, due) => count + Number(due <= versionNow), droppedCount);
+  }
+
+  #currentSurvivors(): Survivors {
+    const { entries: drawn } = this.reservoir;
+    const { drops } = this.#replica.catalog;
+    if (this.#survivors?.drawn === drawn && this.#survivors.drops === drops) return this.#survivors;
+    for (const entry of drawn) {
+      const hidden = hiddenThrough(drops, treeKeyOf(entry.key), Infinity);
+      if (entry.version <= hidden) this.#dropped.add(entry);
+    }
+    const entries = drawn.filter((entry) => !this.#dropped.has(entry));
+    const expiries = entries.map(({ due }) => due).filter(Number.isFinite);
+    return this.#survivors = { entries, expiries, drawn, drops };
   }
 }

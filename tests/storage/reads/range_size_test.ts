@@ -1,5 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Engine } from "../../../storage/mod.ts";
+import { drop, fill, keysUnder } from "../../support/storage/drop_fixture.ts";
 import {
   applyEntry,
   memoryDisk,
@@ -38,6 +39,24 @@ Deno.test("Engine.sizeOf() counts tables and memtables, takes deletes back, and 
   write(engine, [2, 4_000, 4], "again");
   deepEqual(sizeOf(1_000, 1_200), { count: 100, sizeBytes: 1_100 });
   equal(sizeOf(1_002, 1_003).count, 1);
+  await engine.close();
+});
+
+Deno.test("Engine.sizeOf() counts no dropped key in a table or memtable that has others", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options });
+  const countOf = (prefix: string) => engine.sizeOf({ start: prefix, end: `${prefix}~` }).count;
+  const counts = () => ["ka/", "kb/", "kc/"].map((prefix) => Math.round(countOf(prefix) / 500));
+  for (const prefix of ["ka/", "kb/", "kc/"]) fill(engine, keysUnder(prefix, 1_000));
+  await engine.flush();
+  fill(engine, keysUnder("kb/more/", 1_000));
+  applyEntry(engine, keysUnder("kb/", 500).map((key) => ({ key, value: undefined })));
+  deepEqual(counts(), [2, 3, 2]);
+  drop(engine, "kb/");
+  deepEqual([countOf("kb/"), counts()], [0, [2, 0, 2]]);
+  fill(engine, keysUnder("kb/", 500));
+  deepEqual(counts(), [2, 1, 2]);
+  await engine.flush();
+  deepEqual(counts(), [2, 1, 2]);
   await engine.close();
 });
 

@@ -189,3 +189,26 @@ Deno.test("the index routes take a pattern, and keep an old index with a literal
   for (let count = 1; count < 64; count++) await commit(cluster, createIndex(`t/${count}/`, "at"));
   match((await send("PUT", "prefix=t/64/&fields=at")).detail, /64 already.*pattern/);
 });
+
+Deno.test("estimates and statistics tell nothing about the dropped tenant of the same name", async () => {
+  await using tenants = await Tenants.open(await loneNode());
+  const { cluster } = tenants;
+  const member = cluster.member();
+  const { node, scheduler } = member;
+  await createIndexes(cluster, "t/*/user/", "at");
+  await scheduler.until(node.analyze(""));
+  const estimates = async (token: string) => {
+    const query = "where=at>=0&where=at<400&count_only&explain&index=";
+    return [await tenants.list(token, `${query}at`), await tenants.list(token, `${query}none`)]
+      .map(({ estimated }) => estimated);
+  };
+  const sampledCount = async () =>
+    (await scheduler.until(node.prefixStatistics("t/north/", member.soon))).sampledCount;
+  ok((await estimates("north")).every((count) => count > 300));
+  ok(await sampledCount() > 0);
+  await commit(cluster, { kind: "declare", declaration: { action: "drop", prefix: "t/north/" } });
+  await putAll(cluster, [["t/north/user/7", { at: 7 }]]);
+  const sampled = await sampledCount();
+  await tenants.grant("next", { "t/north/": "write" });
+  deepEqual([await estimates("next"), sampled], [[1, 1], 1]);
+});
