@@ -336,9 +336,7 @@ class Run {
     const [then, now] = [list.at, behindAll]
       .map((at) => this.#readable(this.#keys.list(under(""), at)).length);
     ok(examined <= then, `it has examined ${examined} of ${then}`);
-    // An index keeps the entries of a dropped partition for a while.
-    const hasDrops = this.#keys.changes.some(({ kind }) => kind === "drop");
-    for (const plan of hasDrops ? [] : [{ estimated }, ...rivals]) ok(plan.estimated <= now);
+    for (const plan of [{ estimated }, ...rivals]) ok(plan.estimated <= now);
     if (this.#token.share("read", under("a/")) !== "all") equal(partitions, null);
   }
 
