@@ -19,8 +19,8 @@ export const auditBugs: readonly PlantedBug[] = [
   {
     name: "audit: refusals cost no allowance",
     file: "server/requests/pipeline/audit.ts",
-    find: "allowance.leftBytes -= line.length;",
-    replace: "allowance.leftBytes -= 0;",
+    find: "allowance.usedBytes += line.length;",
+    replace: "allowance.usedBytes += 0;",
     tests,
   },
   {

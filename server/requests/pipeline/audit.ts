@@ -7,9 +7,12 @@
  * Nobody but a holder of all rights may push the trail out. Refusals, and the orders of tenants, take their bytes from
  * an allowance for each tenant and status. Beyond it they are counted, in one line every ten seconds.
  *
+ * All allowances also draw on one pool. They shrink and refill more slowly as it empties, so the loud tenants are cut
+ * off before it is empty, and a quiet one is still recorded.
+ *
  * @module
  */
-import type { Timer } from "../../../storage/env/mod.ts";
+import { sumBy, type Timer } from "../../../storage/env/mod.ts";
 import { type AppConfig, type AppContext, auditLevels } from "../context/context.ts";
 import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../exchange/exchange.ts";
@@ -25,17 +28,24 @@ const ranks = { admin: 1, writes: 2, all: 3, never: 4 } as const;
 const floodMs = 10_000;
 const dayMs = 86_400_000;
 const addressCountMax = 8;
+/** Smaller floods of the same interval share a line. */
+const namedFloodCountMax = 8;
+/** The size of the pool, in allowances. */
+const poolAllowanceCount = 32;
 
 /** Returns the lowest rank at which all requests of a route get a line. */
 export function rankOf({ traits }: RouteDescription): number {
   return ranks[traits.auditLevel];
 }
 
-interface Allowance {
+interface Bucket {
+  usedBytes: number;
+  atMs: number;
+}
+
+interface Allowance extends Bucket {
   readonly tenant: string | null;
   readonly status: number;
-  leftBytes: number;
-  atMs: number;
   /** Requests beyond it that no line tells of yet. */
   count: number;
   readonly addresses: Set<string>;
@@ -94,8 +104,8 @@ export class Audit extends AuditFilter {
   readonly #allowances = new Map<string, Allowance>();
   /** The number of allowances after the last sweep. */
   #keptCount = 0;
-  /** An allowance at its fullest, and what it gains in a day. */
-  readonly #allowanceBytes: number;
+  readonly #allowanceBytesMax: number;
+  readonly #pool: Bucket = { usedBytes: 0, atMs: -Infinity };
   #floodTimer: Timer | undefined;
   /** The beginning of the last line. Under load the next one has the same. */
   #head = { ms: 0, time: "", id: "", address: "", route: {}, text: "" };
@@ -110,7 +120,7 @@ export class Audit extends AuditFilter {
     const { trailPlace: place, clock, logger, config } = context;
     const { auditLevel, auditSizeBytesMax: sizeBytesMax } = config;
     this.#context = context;
-    this.#allowanceBytes = sizeBytesMax / 256;
+    this.#allowanceBytesMax = sizeBytesMax / 256;
     if (place === undefined || auditLevel === "off") return;
     const onSeal = (isFirstOfFile: boolean) => this.#keeper?.sealed(isFirstOfFile);
     this.#trail = new AuditTrail({ ...place, clock, logger, sizeBytesMax, onSeal });
@@ -153,7 +163,10 @@ export class Audit extends AuditFilter {
     const isShort = needed === ranks.all && this.#context.node.shortage !== undefined;
     if (isShort && allowance === undefined) return this.#trail?.lose();
     const line = this.#lineOf(ended, subject.fields);
-    if (allowance !== undefined) allowance.leftBytes -= line.length;
+    if (allowance !== undefined) {
+      allowance.usedBytes += line.length;
+      this.#pool.usedBytes += line.length;
+    }
     this.#trail?.add(line);
   }
 
@@ -194,13 +207,17 @@ export class Audit extends AuditFilter {
     let found = this.#allowances.get(name);
     if (found === undefined) {
       if (this.#allowances.size >= 2 * this.#keptCount) this.#forgetIdleTenants(atMs);
-      const rest = { leftBytes: this.#allowanceBytes, count: 0, addresses: new Set<string>() };
+      const rest = { usedBytes: 0, count: 0, addresses: new Set<string>() };
       this.#allowances.set(name, found = { tenant: tenant || null, status, atMs, ...rest });
     }
-    const gainedBytes = (atMs - found.atMs) / dayMs * this.#allowanceBytes;
-    found.leftBytes = Math.min(this.#allowanceBytes, found.leftBytes + gainedBytes);
-    found.atMs = atMs;
+    refill(this.#pool, poolAllowanceCount * this.#allowanceBytesMax, atMs);
+    refill(found, this.#allowanceBytes, atMs);
     return found;
+  }
+
+  /** The current size of an allowance, and what it gains in a day. */
+  get #allowanceBytes(): number {
+    return Math.max(0, this.#allowanceBytesMax - this.#pool.usedBytes / poolAllowanceCount);
   }
 
   #forgetIdleTenants(nowMs: number): void {
@@ -212,7 +229,7 @@ export class Audit extends AuditFilter {
 
   /** Counts a request if its allowance is used up. */
   #isFlood(allowance: Allowance | undefined, { exchange, address }: Ended): boolean {
-    if (allowance === undefined || allowance.leftBytes > 0) return false;
+    if (allowance === undefined || allowance.usedBytes < this.#allowanceBytes) return false;
     const { addresses } = allowance;
     allowance.count++;
     if (addresses.size < addressCountMax) addresses.add(address ?? exchange.clientAddress());
@@ -223,15 +240,30 @@ export class Audit extends AuditFilter {
   #tellFloods(): void {
     this.#floodTimer?.cancel();
     this.#floodTimer = undefined;
-    for (const allowance of this.#allowances.values()) {
-      const { tenant, status, count, addresses } = allowance;
-      if (count === 0) continue;
+    const floods = [...this.#allowances.values().filter(({ count }) => count > 0)]
+      .sort((left, right) => right.count - left.count);
+    for (const { tenant, status, count, addresses } of floods.slice(0, namedFloodCountMax)) {
       const told = { tenant, status, count, addresses: [...addresses] };
       this.#trail?.add(this.#trail.event("flood", told));
+    }
+    const others = floods.slice(namedFloodCountMax);
+    if (others.length > 0) {
+      const tenantCount = new Set(others.map(({ tenant }) => tenant)).size;
+      const told = { tenantCount, count: sumBy(others, ({ count }) => count) };
+      this.#trail?.add(this.#trail.event("flood", told));
+    }
+    for (const allowance of floods) {
       allowance.count = 0;
-      addresses.clear();
+      allowance.addresses.clear();
     }
   }
+}
+
+/** A bucket gains its size in a day. */
+function refill(bucket: Bucket, sizeBytes: number, atMs: number): void {
+  const gainedBytes = (atMs - bucket.atMs) / dayMs * sizeBytes;
+  bucket.usedBytes = Math.max(0, bucket.usedBytes - gainedBytes);
+  bucket.atMs = atMs;
 }
 
 /** Returns all that `saw` needs of a request, as plain data for the main thread. */

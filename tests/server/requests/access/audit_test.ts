@@ -425,3 +425,36 @@ Deno.test("Audit and permissions read + in a query as the route does", async () 
   const lines = audited.lines().map(({ prefix, status }) => [prefix, status]);
   deepEqual(lines, [["a b/", 200], ["a+b/", 403]]);
 });
+
+// Guarantee: SEC-4
+Deno.test("Audit bounds what all tenants write together, and still hears a quiet one", async () => {
+  const audited = new Audited({ tokens, auditSizeBytesMax: 262_144 });
+  const { send, post, cluster } = audited.app;
+  const [quiet, ...loud] = await Array.fromAsync(
+    { length: 301 },
+    (_, number) => grant(cluster, { name: `t${number}` }, { [`t/${number}/`]: "write" }),
+  );
+  await post("/v1/admin/tokens", {}, root);
+  const roundCount = 7;
+  for (let round = 0; round < roundCount; round++) {
+    for (const headers of loud.slice(0, round === 0 ? 100 : undefined)) {
+      await send("GET", "/v1/kv/a", { headers });
+    }
+    if (round === 0) {
+      for (let count = 0; count < 500; count++) {
+        await send("GET", "/v1/kv/a", { headers: loud[count % 100] });
+      }
+      await send("GET", "/v1/kv/quiet", { headers: quiet });
+    }
+    await audited.pass(11_000);
+  }
+  await audited.close();
+  const lines = audited.lines();
+  equal(lines[0].token, "root");
+  equal(lines.filter(({ key }) => key === "quiet").length, 1);
+  const floods = lines.filter(({ event }) => event === "flood");
+  ok(floods.length <= 9 * roundCount, `${floods.length} floods`);
+  const recordedCount = lines.filter(({ key }) => key === "a").length;
+  ok(recordedCount < 300, `${recordedCount} records`);
+  equal(floods.reduce((sum, { count }) => sum + Number(count), recordedCount), 2_400);
+});
