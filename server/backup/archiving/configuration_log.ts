@@ -116,12 +116,18 @@ export class ConfigurationLog {
     this.#queue = this.#queue.filter(({ version }) => version > to);
   }
 
-  /** Writes revocations. They need no version, so they do not wait for a shard without a leader. @throws {ArchiveError} */
-  async writeRevocations(store: ObjectStore): Promise<void> {
-    if (this.#unwrittenIds.size === 0) return;
+  /**
+   * Writes some revocations, and returns true if more are waiting. They need no version, so they do not wait for a
+   * shard without a leader.
+   *
+   * @throws {ArchiveError}
+   */
+  async writeRevocations(store: ObjectStore): Promise<boolean> {
+    if (this.#unwrittenIds.size === 0) return false;
     const written = this.#writtenIds ??= await listRevocations(store);
     const ids = [...this.#unwrittenIds].filter((id) => !written.has(id)).slice(-revocationCountMax);
     await Promise.all(ids.map((id) => putRevocation(store, id).then(() => written.add(id))));
     for (const id of this.#unwrittenIds) if (written.has(id)) this.#unwrittenIds.delete(id);
+    return this.#unwrittenIds.size > 0;
   }
 }

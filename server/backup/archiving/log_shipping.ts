@@ -375,7 +375,7 @@ export class LogShipping {
     const { clock, store, folder, offsets } = this.#context;
     const startMs = clock.monotonicMs();
     written.sample();
-    await this.#configuration.writeRevocations(store);
+    let hasRevocations = await this.#configuration.writeRevocations(store);
     await this.#offsets.write(store, folder, offsets?.samples());
     if (this.#upload === undefined) {
       const discard = await this.#prepareUpload();
@@ -398,7 +398,11 @@ export class LogShipping {
       await this.#commitPosition();
     }
     const intervalMs = this.#waiters.size > 0 ? Math.min(everyMs, hurriedPauseMs) : everyMs;
-    return { pauseMs: Math.max(1, startMs + intervalMs - clock.monotonicMs()) };
+    const leftMs = (): number => startMs + intervalMs - clock.monotonicMs();
+    while (hasRevocations && leftMs() > 0 && !this.#wakeUp.signal.aborted) {
+      hasRevocations = await this.#configuration.writeRevocations(store);
+    }
+    return { pauseMs: Math.max(1, leftMs()) };
   }
 
   /** Reads and encodes the writes after the position. Sets `#upload` unless there is nothing to send. */

@@ -7,7 +7,12 @@ import {
 } from "../../../../server/backup/restore/archived_configuration.ts";
 import type { AccessChange } from "../../../../sharding/cluster/state/access_state.ts";
 import type { MadeToken } from "../../../../sharding/cluster/state/made_token.ts";
-import { configurationsIn, timelineNames, versionMax } from "../../../../storage/mod.ts";
+import {
+  configurationsIn,
+  listRevocations,
+  timelineNames,
+  versionMax,
+} from "../../../../storage/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { tenantToken, tenantTokens } from "../../../support/tenant_tokens.ts";
 import { MemoryHub } from "../../../consensus/memory_transport.ts";
@@ -338,6 +343,9 @@ Deno.test("a standby follows more than 1,000 tokens through their creation and r
   ok(snapshots.some(({ baseName }) => baseName !== undefined));
   await change(primary, { step: "revoke", id: tokenOf("a").id, withMade: true });
   await followed();
+  // A long-term backup that outlives its timeline has only these markers.
+  await primary.run(3_000);
+  equal((await listRevocations(primary.store)).size, 1_202);
   primary.kill("a");
   equal(await promote(standby), neverArchived);
   deepEqual(standby.node.cluster.access.tokens.all.map(({ name }) => name), [
