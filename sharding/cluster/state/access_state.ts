@@ -88,6 +88,7 @@ export interface AccessRefusal {
     | "too_many_tokens"
     | "too_many_made"
     | "tokens_too_large"
+    | "tokens_reserved"
     | QuotaRefusal["code"]
     | "changing"
     | "unknown_token"
@@ -104,6 +105,8 @@ export function tokenCountMax(protocol = 0): number {
 }
 
 const endedCountMax = 200;
+/** Tenants issue no tokens beyond this part of the cluster's limits, so they cannot block a sign-up or an operator. */
+const tenantsRatioMax = 0.8;
 
 /** The state of a cluster that has never changed it. */
 export const emptyAccess: AccessState = {
@@ -316,6 +319,15 @@ function limitRefusal(
     return { code: "tokens_too_large", reason };
   }
   if (tenant === id && protocol >= 20) return undefined;
+  const usedRatio = Math.max(
+    tokens.size / accessLimits.tokenCount,
+    tokens.sizeBytes / accessLimits.sizeBytes,
+  );
+  if (protocol >= 20 && usedRatio >= tenantsRatioMax) {
+    const reason = "The cluster's remaining tokens are reserved for sign-ups and administrators " +
+      "of all keys";
+    return { code: "tokens_reserved", reason };
+  }
   // A tenant is one maker: else its tokens would make more of them.
   const { length } = tenant === id
     ? tokens.descendantsOf(maker).filter(({ makers }) => makers[0] === maker)

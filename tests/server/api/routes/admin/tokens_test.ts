@@ -162,6 +162,13 @@ Deno.test("too many tokens of one tenant, or in all, are refused with the limit"
   deepEqual(await refusalAt(root, 24_999, {}), ["too_many_tokens", 25_000]);
   const rights = Array(32).fill({ prefix: "p".repeat(256), can: "read" });
   deepEqual(await refusalAt(root, 1_700, { rights }), ["tokens_too_large", 16 << 20]);
+
+  // Tenants cannot take the room of sign-ups and administrators.
+  deepEqual(await refusalAt(tenant, 19_999, { tenant: "other" }), ["tokens_reserved", undefined]);
+  await h.make(root, "of-root", readsA);
+  const large = { tenant: "other", rights };
+  deepEqual(await refusalAt(tenant, 1_400, large), ["tokens_reserved", undefined]);
+  await h.make(root, "of-root", readsA);
 });
 
 // Guarantee: SEC-1
