@@ -132,6 +132,13 @@ export class Authenticator {
     return this.#given.size + this.#retired.size > 0;
   }
 
+  /** Tells whether a token from flag or file has a permission within a prefix. */
+  hasGivenUnder(prefix: string): boolean {
+    return this.#given.values().some(({ id }) =>
+      rightsOf(id).granted.some((right) => right.prefix.startsWith(prefix))
+    );
+  }
+
   /** Takes other tokens from flag and file. */
   renew(tokens: readonly AccessToken[]): void {
     const before = this.#given;

@@ -66,7 +66,7 @@ export async function boundsOfNewToken(
   };
 }
 
-/** Returns the oldest version at which a caller's stale read may be served. */
+/** Returns the oldest version at which a caller's stale read may be served, or its statistics taken. */
 export function staleVersionMin({ made }: Caller): number {
   return Math.max(made?.historyFrom ?? 0, made?.lastDropVersion ?? 0);
 }

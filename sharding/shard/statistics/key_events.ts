@@ -13,7 +13,8 @@ type Keys = readonly string[];
 const eventCountMax = 1_024;
 /** Keys kept of one event: at most 16 MiB in all, if keys are as long as they can be. */
 const keyCountMax = 8;
-const windowMs = 30_000;
+/** The time for which an event counts. */
+export const keyEventWindowMs = 30_000;
 const spanMsMin = 100;
 /** A name that occurs less often may be there by chance. */
 const countMin = 3;
@@ -40,7 +41,9 @@ export class KeyEvents {
 
   /** Returns the keys of each recent event. */
   recent(nowMs: number): readonly Keys[] {
-    return this.#events.filter(({ atMs }) => nowMs - atMs < windowMs).map(({ keys }) => keys);
+    return this.#events.filter(({ atMs }) => nowMs - atMs < keyEventWindowMs).map(({ keys }) =>
+      keys
+    );
   }
 
   /** @param namesOf Returns the names under which an event counts; by default its keys. */
@@ -52,7 +55,9 @@ export class KeyEvents {
   partialRates(nowMs: number, namesOf = (keys: Keys): Iterable<string> => keys): Rates {
     const recent = this.recent(nowMs);
     const isFull = recent.length === eventCountMax;
-    const spanMs = isFull ? Math.max(spanMsMin, nowMs - this.#events[this.#next].atMs) : windowMs;
+    const spanMs = isFull
+      ? Math.max(spanMsMin, nowMs - this.#events[this.#next].atMs)
+      : keyEventWindowMs;
     const counts = sums(
       recent.flatMap((keys) => [...namesOf(keys)].map((name) => [name, 1] as const)),
     );
@@ -69,7 +74,9 @@ export function mergedRates(all: readonly Rates[]): Rates {
 
 /** Removes the names that may be there by chance. */
 export function withoutRare(rates: Rates): Rates {
-  return rates.filter(([, perSecond]) => Math.round(perSecond * windowMs / 1_000) >= countMin);
+  return rates.filter(([, perSecond]) =>
+    Math.round(perSecond * keyEventWindowMs / 1_000) >= countMin
+  );
 }
 
 function sums(terms: Rates): Rates {

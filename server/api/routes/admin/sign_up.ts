@@ -9,12 +9,15 @@
 import { ignore } from "../../../../storage/env/mod.ts";
 import {
   instanceOf,
+  linksOf,
   type MadeToken,
+  overlaps,
   prefixRange,
   type RangeRequest,
   type Right,
   ShardError,
 } from "../../../node/mod.ts";
+import type { Authenticator } from "../../../requests/access/authenticator.ts";
 import type { Caller } from "../../../requests/access/caller.ts";
 import { meteredReads } from "../../../requests/access/metered_reads.ts";
 import type { MainExchange } from "../../../requests/exchange/exchange.ts";
@@ -49,14 +52,36 @@ export function signUpPrefixOf({ rights }: Caller, asked: readonly Right[]): str
   throw new RequestError("forbidden", message, { field: "rights", needs: "admin" });
 }
 
-/** Finds a prefix without keys. @throws {RequestError} `refused`. @throws {ShardError} */
-export async function claimOf(exchange: MainExchange, prefix: string): Promise<Claim> {
+/**
+ * Finds a prefix without keys, for which no token can exist outside the meta group.
+ *
+ * @throws {RequestError} `refused`. @throws {ShardError}
+ */
+export async function claimOf(
+  exchange: MainExchange,
+  prefix: string,
+  authenticator: Pick<Authenticator, "hasGivenUnder">,
+): Promise<Claim> {
+  const { context: { database }, deadlineMs } = exchange;
+  const historyFrom = await emptyVersionOf(exchange, prefix);
+  if (authenticator.hasGivenUnder(prefix)) throw tenantExists(prefix);
+  const links = linksOf(await database.catalog({ deadlineMs }), database.abandoned);
+  if (links?.prefixes.some((linked) => overlaps(linked, prefix))) {
+    const message = `Cannot create the tenant ${keyShown(prefix)}: a linked cluster may have it ` +
+      "already; have an administrator issue its token";
+    throw new RequestError("refused", message, { ...prefixDetails(prefix), reason: "linked" });
+  }
+  return { claimedPrefix: prefix, historyFrom };
+}
+
+/** Returns a current version, at which a prefix has no keys. */
+async function emptyVersionOf(exchange: MainExchange, prefix: string): Promise<number> {
   // Another cluster may have the tenant already.
   checkRole(exchange, "forPrimary");
   const options = { deadlineMs: exchange.deadlineMs, limit: 1, keysOnly: true };
   const { entries, version } = await exchange.context.database.scan(prefixRange(prefix), options);
   if (entries.length > 0) throw tenantExists(prefix);
-  return { claimedPrefix: prefix, historyFrom: version };
+  return version;
 }
 
 /**
@@ -69,7 +94,7 @@ export async function confirmClaim(
   { claimedPrefix: prefix, historyFrom: after }: Claim,
 ): Promise<void> {
   const { deadlineMs } = exchange;
-  const { historyFrom: at } = await claimOf(exchange, prefix);
+  const at = await emptyVersionOf(exchange, prefix);
   const request = { range: prefixRange(prefix), after, limit: pageWriteCount, sizeBytesMax: 1 };
   let from: RangeRequest<"writes">["from"];
   do {

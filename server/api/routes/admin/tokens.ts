@@ -245,7 +245,7 @@ export function tokenRoutes(authenticator: Authenticator) {
             "--access-token-file, so everybody could be locked out";
           throw new RequestError("refused", message, { reason: "no_root_token" });
         }
-        return await create(exchange, (await exchange.readMessage()).value);
+        return await create(exchange, (await exchange.readMessage()).value, authenticator);
       },
     }),
     route({
@@ -355,6 +355,7 @@ export function tokenRoutes(authenticator: Authenticator) {
 async function create(
   exchange: MainExchange<TypeOf<typeof secretSchema>>,
   body: unknown,
+  authenticator: Authenticator,
 ): Promise<Response> {
   const { caller, context: { cluster } } = exchange;
   const { name, ttl: ttlMs, ...asked } = readFields(createFields, body);
@@ -365,7 +366,9 @@ async function create(
     throw forbidden("admin", "all keys to grant the create permission");
   }
   const newTenant = signUpPrefixOf(caller, rights);
-  const claim = newTenant === undefined ? undefined : await claimOf(exchange, newTenant);
+  const claim = newTenant === undefined
+    ? undefined
+    : await claimOf(exchange, newTenant, authenticator);
   for (const { prefix } of claim ? [] : rights) caller.rights.checkPrefix("admin", prefix);
   const bounds = claim ?? await boundsOfNewToken(exchange, rights);
   const id = randomBytes(8).toString("hex");
@@ -593,6 +596,8 @@ async function run({ context, deadlineMs }: MainExchange, change: AccessChange):
       throw new RequestError("invalid_request", message, { reason, limit: accessLimits.sizeBytes });
     case "too_many_made":
       throw new RequestError("invalid_request", message, { reason, limit: accessLimits.madeCount });
+    case "tokens_reserved":
+      throw new RequestError("invalid_request", message, { reason });
     case "unknown_token":
       throw new RequestError("not_found", message);
     case "tenant_exists":

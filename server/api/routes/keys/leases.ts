@@ -232,7 +232,7 @@ export function runOnLease(
 
 /** A lease is for a token that can write somewhere. @throws {RequestError} `forbidden`, `quota_exceeded`. */
 export function checkMayAttach({ caller, quotas }: Exchange): void {
-  const writable = caller.rights.granted.filter(({ can }) => can !== "read");
+  const writable = caller.rights.granted.filter(({ can }) => can === "write" || can === "admin");
   if (writable.length === 0) throw forbidden("write", "some prefix");
   const refusals = writable.map(({ prefix: key }) =>
     quotas.refusalOf?.({ kind: "put", key, value: emptyValue })

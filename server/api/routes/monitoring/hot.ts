@@ -4,11 +4,12 @@
  *
  * @module
  */
+import { staleVersionMin } from "../../../requests/access/history_bounds.ts";
 import { NodeQuestion } from "../../../requests/context/node_question.ts";
 import { route } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
 import type { RequestServer } from "../../../requests/pipeline/request_server.ts";
-import { mergedRates, type Rates, withoutRare } from "../../../node/mod.ts";
+import { keyEventWindowMs, mergedRates, type Rates, withoutRare } from "../../../node/mod.ts";
 import type { HotNames } from "../../../telemetry/hot_keys.ts";
 import { integerText } from "../../../formats/fields.ts";
 import { keyDetails, prefixDetails } from "../../../formats/keys.ts";
@@ -73,9 +74,12 @@ export function hotRoutes(server: RequestServer) {
     answer: hotSchema,
     async handle(exchange, { limit = countDefault }) {
       const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
-      const all = [...(await question.ask(null, deadlineMs)).values()];
+      // The window may still have the keys of a previous tenant.
+      const isTooNew =
+        staleVersionMin(exchange.caller) > cluster.nowMicros() - 1_000 * keyEventWindowMs;
+      const all = isTooNew ? [] : [...(await question.ask(null, deadlineMs)).values()];
       const { rights } = exchange.caller;
-      exchange.response.isCut = !rights.covers("read", {});
+      exchange.response.isCut = isTooNew || !rights.covers("read", {});
       // A right that has a prefix as a key has all keys under it.
       const readable = (rates: Rates) => rates.filter(([name]) => rights.has("read", name));
       const ratesOf = (name: keyof NodeNames) =>

@@ -7,6 +7,7 @@
  * @module
  */
 import { withTimeLimit } from "../../../../storage/env/mod.ts";
+import { staleVersionMin } from "../../../requests/access/history_bounds.ts";
 import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import {
   findQueues,
@@ -22,6 +23,8 @@ import type { QueueDepth } from "../../../queues/depth.ts";
 interface Sample extends Pick<QueueDepth, "ready" | "delayed" | "leased" | "dead" | "refused"> {
   readonly prefix: string;
   readonly ageMs: number;
+  /** Neither its name nor its counts come from an earlier version. */
+  readonly knownAt: number;
 }
 
 /** Further queues share the empty label. */
@@ -38,14 +41,14 @@ const waitMsMax = 500;
 
 /** Measures the queues of the cluster from one node. */
 export class QueueGauges {
-  readonly #served: () => Iterable<string>;
+  readonly #served: () => ReadonlyMap<string, number>;
   readonly #depths = new QueueDepths();
   /** Those with the most dead jobs first, then with the most refused jobs, then the oldest. Undefined after a failure. */
   #samples: readonly Sample[] | undefined;
   #dueAtMs = -Infinity;
 
-  /** @param served Returns the prefixes of queues that workers have used on this node. */
-  constructor(served: () => Iterable<string>) {
+  /** @param served See `QueueLines.prefixes`. */
+  constructor(served: () => ReadonlyMap<string, number>) {
     this.#served = served;
   }
 
@@ -63,7 +66,7 @@ export class QueueGauges {
     for (const sample of this.#samples) {
       const name = keyText(sample.prefix.slice(0, -1)) ?? "";
       const isNamed = !isPublic && groups.size <= namedCountMax && labelPattern.test(name) &&
-        caller.rights.has("read", sample.prefix);
+        caller.rights.has("read", sample.prefix) && sample.knownAt >= staleVersionMin(caller);
       if (isNamed) groups.set(name, [sample]);
       else others.push(sample);
     }
@@ -97,14 +100,19 @@ export class QueueGauges {
 
   async #measure(store: QueueStore): Promise<Sample[]> {
     const { prefixes } = await findQueues(store, "");
-    for (const prefix of this.#served()) prefixes.add(queueOf(prefix));
+    const seenAt = new Map(prefixes.values().map((prefix) => [prefix, Infinity]));
+    for (const [served, usedAt] of this.#served()) {
+      const prefix = queueOf(served);
+      seenAt.set(prefix, Math.max(usedAt, seenAt.get(prefix) ?? 0));
+    }
     const samples: Sample[] = [];
-    for (const prefix of [...prefixes].slice(0, measuredCountMax)) {
+    for (const [prefix, version] of [...seenAt].slice(0, measuredCountMax)) {
       const own = { ...store, deadlineMs: store.clock.monotonicMs() + measureMsMax };
       const depth = await this.#depths.of(own, prefix);
       samples.push({
         ...depth,
         prefix,
+        knownAt: Math.min(version, depth.countedAt),
         ageMs: await oldestAgeMs(own, prefix, depth.firstDue) ?? 0,
       });
       await store.clock.yield();

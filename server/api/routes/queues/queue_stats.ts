@@ -8,6 +8,7 @@ import { foreignCursor } from "../../../formats/cursor_checks.ts";
 import { sumBy, withTimeLimit } from "../../../../storage/env/mod.ts";
 import { prefixRange, ShardError } from "../../../node/mod.ts";
 import { cutRange } from "../../../requests/access/cut.ts";
+import { staleVersionMin } from "../../../requests/access/history_bounds.ts";
 import type { Exchange } from "../../../requests/exchange/exchange.ts";
 import { readProblems, route } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
@@ -79,14 +80,22 @@ const listedItem = objectSchema("QueueItem", {
   "cluster?": cluster,
 });
 
-/** Returns the routes. @param served Returns the prefixes of queues that workers have used on this node. */
-export function queueStatsRoutes(served: () => Iterable<string>) {
+/** Returns the routes. @param served See `QueueLines.prefixes`. */
+export function queueStatsRoutes(served: () => ReadonlyMap<string, number>) {
   // Counts of stale data must not reach the cache of other reads.
   const [currentDepths, staleDepths] = [new QueueDepths(), new QueueDepths()];
-  const statsOf = async (store: InspectionStore, prefix: string, isFresh?: boolean) => {
+  const statsOf = async (
+    { caller }: Exchange,
+    store: InspectionStore,
+    prefix: string,
+    isFresh?: boolean,
+  ) => {
     const depths = store.isStale ? staleDepths : currentDepths;
     await buryForRead(store, prefix);
-    const { countedAt, firstDue, refused, ...counts } = await depths.of(store, prefix, isFresh);
+    let depth = await depths.of(store, prefix, isFresh);
+    // A cached count may be that of a previous tenant.
+    if (depth.countedAt < staleVersionMin(caller)) depth = await depths.of(store, prefix, true);
+    const { countedAt, firstDue, refused, ...counts } = depth;
     const ageMs = await oldestAgeMs(store, prefix, firstDue);
     return {
       ...counts,
@@ -136,7 +145,7 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
         const prefix = prefixInPath(exchange, { level: "read" });
         checkQueuePath(exchange);
         if (after !== undefined && after.checksum !== crc32(prefix)) throw foreignCursor();
-        const head = await statsOf(store, prefix, isFresh).catch(
+        const head = await statsOf(exchange, store, prefix, isFresh).catch(
           explainOutage(exchange, prefix),
         );
         if (limit === undefined) return exchange.answerObject(head);
@@ -180,14 +189,19 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
           within,
           (range) => exchange.caller.rights.cut(range),
         );
-        for (const prefix of served()) prefixes.add(queueOf(prefix));
+        for (const [prefix, usedAt] of served()) {
+          if (usedAt >= staleVersionMin(exchange.caller)) prefixes.add(queueOf(prefix));
+        }
         const names = [...prefixes].filter((prefix) =>
           prefix.startsWith(within) && exchange.caller.rights.has("read", prefix)
         ).map((prefix) => prefix.slice(0, -1))
           .filter((name) => name > after && keyText(name) !== undefined).sort();
         const queues = [];
         for (const name of names.slice(0, limit)) {
-          queues.push({ name: keyText(name) ?? name, ...await statsOf(store, `${name}/`) });
+          queues.push({
+            name: keyText(name) ?? name,
+            ...await statsOf(exchange, store, `${name}/`),
+          });
         }
         return exchange.answerObject({ queues, more: names.length > limit, complete: isComplete });
       },

@@ -56,24 +56,29 @@ const taken = objectSchema("Taken", {
 /** The lines of the queues that workers have used on this node. */
 export class QueueLines {
   readonly #lines = new Map<string, QueueLine>();
+  readonly #usedAt = new Map<string, number>();
   readonly counts: QueueCounts;
 
   constructor(counts: QueueCounts) {
     this.counts = counts;
   }
 
-  prefixes(): Iterable<string> {
-    return this.#lines.keys();
+  /** Returns the prefixes that workers have used on this node, each with the version of its last use. */
+  prefixes(): ReadonlyMap<string, number> {
+    return this.#usedAt;
   }
 
   of(store: QueueStore, prefix: string): QueueLine {
     const lines = this.#lines;
+    this.#usedAt.set(prefix, store.database.versionNow);
     let line = lines.get(prefix);
     if (line !== undefined) return line;
     lines.set(prefix, line = new QueueLine(store, prefix, this.counts));
     for (const [oldest, { isIdle }] of lines) {
       if (lines.size <= lineCountMax) break;
-      if (isIdle) lines.delete(oldest);
+      if (!isIdle) continue;
+      lines.delete(oldest);
+      this.#usedAt.delete(oldest);
     }
     return line;
   }

@@ -113,6 +113,27 @@ for (const [name, succeed] of Object.entries(successions)) {
     await next.must("POST /v1/history/t/shop/bank", { revertTo: own });
   });
 
+  Deno.test(`no statistic names the predecessor's keys or queues after ${name}`, async () => {
+    await using root = rootOf(await loneNode(), { isMetricsOpen: false });
+    const old = await root.issue("old", shop);
+    const use = async (holder: Holder, word: string): Promise<void> => {
+      await holder.send(`POST /v1/queue/t/shop/${word}/take`);
+      const checks = [{ key: `t/shop/${word}/1`, versionstamp: await holder.put("t/shop/a", 1) }];
+      for (let count = 0; count < 3; count++) await holder.send("POST /v1/txn", { checks });
+    };
+    await use(old, "hidden");
+    const next = await succeed(root, old);
+    const lines = ["GET /v1/hot", "GET /v1/queues", "GET /metrics"];
+    const shown = (holder: Holder, word: string): Promise<boolean[]> =>
+      Array.fromAsync(lines, async (line) => (await holder.send(line)).text.includes(word));
+    deepEqual(await shown(root, "t/shop/hidden"), [true, true, true]);
+    deepEqual(await shown(next, "t/shop/hidden"), [false, false, false]);
+    await root.served.cluster.run(31_000);
+    await use(next, "own");
+    deepEqual(await shown(next, "t/shop/hidden"), [false, false, false]);
+    deepEqual(await shown(next, "t/shop/own"), [true, true, true]);
+  });
+
   Deno.test(`etcd's revisions show no predecessor after ${name}`, async () => {
     await using root = rootOf(await loneNode(2));
     const old = await root.issue("old", shop);
@@ -243,7 +264,9 @@ Deno.test("a new tenant neither lists nor takes the writes that its predecessor 
   };
   await lose("t/shop/a", "OLD");
   await lose("t/shop/b", "OLD");
+  await member.scheduler.until(east.link(undefined, ["other/"]));
   const next = await (await root.issue("signup", { "t/": "create" })).issue("new", shop);
+  await member.scheduler.until(east.link(undefined, ["t/"]));
   await lose("t/shop/c", "own");
   const { conflicts: all } = await root.must("GET /v1/conflicts");
   equal(all.length, 3);
@@ -265,4 +288,20 @@ Deno.test("a token that is issued while a shard is down does not read behind a d
   cluster.world.hub.heal();
   await cluster.run(5_000);
   equal((await next.send(`GET /v1/kv/t/shop/bank?at=${at}`)).status, 410);
+});
+
+Deno.test("a rule by count shows a new token nothing behind a drop, also once that has passed", async () => {
+  await using root = rootOf(await loneNode(2));
+  await root.must("PUT /v1/admin/retention?prefix=t/*/", { versions: 5 });
+  const [, at] = await fill(root);
+  const lines = [`GET /v1/kv/t/shop/bank?at=${at}`, "GET /v1/history/t/shop/bank"];
+  for (const line of lines) match((await root.send(line)).text, traces);
+  await root.drop("t/", "shop");
+  const next = await root.issue("new", shop);
+  for (const segment of ["shop", "other"]) {
+    for (const line of lines) doesNotMatch((await next.send(line)).text, traces);
+    await root.served.cluster.run(20_000);
+    await root.drop("t/", segment);
+  }
+  for (const line of lines) doesNotMatch((await next.send(line)).text, traces);
 });

@@ -5,9 +5,10 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { join, placedCluster, unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
+import { ConflictingCluster } from "../../../support/sharding/conflicting_cluster.ts";
 import { putText } from "../../../support/sharding/entry_building.ts";
 import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
-import type { Answered } from "./served_cluster.ts";
+import { type Answered, ServedCluster } from "./served_cluster.ts";
 import { type Grants, Holder, rootOf, tokenBody } from "./tenant_fixture.ts";
 
 const creates = { "t/": "create" } as const;
@@ -77,7 +78,29 @@ Deno.test("a sign-up service can do nothing else to its tenants", async () => {
       `DELETE ${token}`,
     ]
   ) equal((await service.send(line)).status, 403, line);
+  await tenant.must("POST /v1/leases", { ttl: "1m" });
+  equal((await service.send("POST /v1/leases", { ttl: "1m" })).status, 403);
   deepEqual((await service.must("GET /v1/token")).rights, [{ prefix: "t/", can: "create" }]);
+});
+
+Deno.test("a sign-up does not take a name that a linked cluster may have given away", async () => {
+  await using root = rootOf(await loneNode());
+  const member = root.served.cluster.member();
+  const east = new ConflictingCluster(member.node.database, () => member.soon);
+  const service = await root.issue("signup", creates);
+  for (const linked of ["t/", "t/acme/order/"]) {
+    await member.scheduler.until(east.link(undefined, [linked]));
+    deepEqual(outcomeOf(await service.tryIssue("x", { "t/acme/a/": "read" })), [409, "linked"]);
+  }
+  await service.issue("zeta", { "t/zeta/": "admin" });
+});
+
+Deno.test("a sign-up does not take the empty Deno KV database of a configured token", async () => {
+  const tokens = [{ name: "root", token: "root" }, { name: "db.shop", token: "shop" }];
+  await using served = new ServedCluster(await loneNode(), { tokens });
+  const service = await new Holder(served, "root").issue("signup", { "db/": "create" });
+  deepEqual(outcomeOf(await service.tryIssue("x", { "db/shop/": "read" })), exists);
+  await service.issue("x", { "db/shop2/": "read" });
 });
 
 Deno.test("only an administrator of all keys grants create, on a prefix of whole segments", async () => {

@@ -5,6 +5,7 @@
  */
 import { equal } from "node:assert/strict";
 import type { Right } from "../../../../server/node/mod.ts";
+import type { AppConfig } from "../../../../server/requests/context/context.ts";
 import type { ArchivedCluster } from "../../backup/archive_fixture.ts";
 import { type Answered, type Asked, ServedCluster } from "./served_cluster.ts";
 
@@ -56,8 +57,11 @@ export class Holder {
 }
 
 /** Returns the root token of a cluster. Disposing of it closes the cluster. */
-export function rootOf(cluster: ArchivedCluster): Holder & AsyncDisposable {
-  const served = new ServedCluster(cluster);
+export function rootOf(
+  cluster: ArchivedCluster,
+  config?: Partial<AppConfig>,
+): Holder & AsyncDisposable {
+  const served = new ServedCluster(cluster, config);
   return Object.assign(new Holder(served, "ank_root_secret"), {
     [Symbol.asyncDispose]: () => served[Symbol.asyncDispose](),
   });
