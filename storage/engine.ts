@@ -309,6 +309,10 @@ export class Engine {
     this.#memtables.suspend();
   }
 
+  get isSuspended(): boolean {
+    return this.#memtables.isSuspended;
+  }
+
   /** Continues a suspended entry. */
   resume(): void {
     this.#memtables.resume();

@@ -326,7 +326,7 @@ export const problemKinds = {
     status: 507,
     title: "Quota exceeded",
     description:
-      "`prefix` has more than `limit` bytes of `live` data, or more than twice that of `retained` old versions. Reads and deletes still work.",
+      "`prefix` has more than `limit` bytes of `live` data, or more than twice that of `retained` old versions, or is a pattern with `too_many_instances`. Reads and deletes still work.",
     isRetryable: true,
   },
 } as const satisfies Record<string, ProblemKind>;

@@ -5,6 +5,9 @@
  * releases old versions. Changed prefixes that are near their limits go first, and the others follow at a fixed rate.
  * Results are numbered, so a reader fetches only those that it lacks.
  *
+ * Memory is bounded for the instances of patterns. If too many wait for their first result, a pass finds the others.
+ * If too many are near their limits, the pattern is reported as _crowded_, and writes to the others are refused.
+ *
  * @module
  */
 import { QuotaRules } from "../../sharding/cluster/state/quota_state.ts";
@@ -32,6 +35,7 @@ import {
   versionMax,
   type WriteObserver,
 } from "../../storage/mod.ts";
+import { PatternBudget } from "./pattern_budget.ts";
 import type { ShardParts } from "./shard.ts";
 
 /** The usage of one prefix in one shard. */
@@ -51,13 +55,28 @@ export interface UsageReport extends HashRange {
   readonly hasMore: boolean;
   /** True if prefixes near their limits wait for a measurement. */
   readonly isBusy: boolean;
+  /** The patterns whose instances may be near their limits without having a row. */
+  readonly crowded?: readonly string[];
 }
+
+/** Dependencies of a {@linkcode UsageMeter}. */
+export interface UsageMeterConfig {
+  readonly clock: Clock;
+  readonly rules: QuotaRules;
+  readonly instanceCountMax: number;
+  newId(): string;
+}
+
+/** The instances of patterns for which a shard keeps results. */
+export const instanceCountMax = 100_000;
 
 /** Old versions may take this multiple of a quota, in addition to the live data. */
 export const retainedFactor = 2;
 
 interface Tracked {
   readonly prefix: string;
+  /** The pattern whose budget it counts against. */
+  pattern: string | undefined;
   usage: RangeUsage | undefined;
   /** The number of its last result; 0 without one. */
   sequence: number;
@@ -81,9 +100,11 @@ const preciseRatio = 0.9;
 const roundCountMax = 1_024;
 const otherCountPerSecond = 10;
 const otherCountMax = 128;
-/** Beyond this number of prefixes, only those near their limits are kept. */
-const keptCountMax = 25_000;
-const trackedCountMax = 100_000;
+/** Beyond this part of the budget, only instances near their limits are kept. */
+const smallPart = 1 / 4;
+/** From this part of the budget, the others are forgotten, once that frees `freedPartMin` of it. */
+const nearlyFullPart = 0.9;
+const freedPartMin = 0.01;
 const emptyCountMin = 4_096;
 const freeCostMax = 20_000;
 const costPerPauseMs = 10;
@@ -96,6 +117,7 @@ export class UsageMeter implements Disposable, WriteObserver {
   readonly #hashes: HashRange;
   readonly #clock: Clock;
   readonly #newId: () => string;
+  readonly #instanceCountMax: number;
   readonly #observing: Disposable;
   readonly #tracked = new Map<string, Tracked>();
   /** In the order of their numbers. One whose prefix has a later result, or was forgotten, is obsolete. */
@@ -105,6 +127,11 @@ export class UsageMeter implements Disposable, WriteObserver {
   /** Those whose usage will change without a write. */
   readonly #aging = new Set<Tracked>();
   readonly #empty = new Set<Tracked>();
+  /** The instances without a result, and those with one. */
+  readonly #waiting: PatternBudget;
+  readonly #kept: PatternBudget;
+  /** With the number of the last pass in which an instance found no room. */
+  readonly #crowded = new Map<string, number>();
   readonly #seenDrops = new WeakSet<Drop>();
   #newDrops: Drop[] = [];
   #id: string;
@@ -112,6 +139,10 @@ export class UsageMeter implements Disposable, WriteObserver {
   #sequence = 0;
   /** The pass over all limited prefixes, until it has ended. */
   #pass: AsyncIterator<string | undefined> | undefined;
+  #passCount = 0;
+  #isInFirstPass = true;
+  /** Set if a prefix that is not tracked may be near its limit. */
+  #isPassDue = false;
   #retentionTerms = "";
   #indexes: readonly DeclaredIndex[] = [];
   #otherAtMs = -Infinity;
@@ -120,17 +151,17 @@ export class UsageMeter implements Disposable, WriteObserver {
   /** The last key that was written, and its prefixes. Its index entries come next to it. */
   #last: { readonly key: string; readonly tracked: readonly Tracked[] } | undefined;
 
-  constructor(
-    shard: ShardParts,
-    { clock, rules, newId }: { clock: Clock; rules: QuotaRules; newId(): string },
-  ) {
+  constructor(shard: ShardParts, { clock, rules, instanceCountMax, newId }: UsageMeterConfig) {
     this.shard = shard;
     this.#hashes = { start: shard.record.start, end: shard.record.end };
     this.#clock = clock;
     this.#newId = newId;
     this.#id = newId();
     this.#rules = rules;
-    this.#pass = this.#allPrefixes();
+    this.#instanceCountMax = instanceCountMax;
+    this.#waiting = new PatternBudget(instanceCountMax, () => this.#rules.patterns.length);
+    this.#kept = new PatternBudget(instanceCountMax, () => this.#rules.patterns.length);
+    this.#startPass();
     for (const drop of dropsOf(shard.engine.applied.horizons)) this.#seenDrops.add(drop);
     this.#observing = shard.engine.observeWrites(this);
   }
@@ -138,13 +169,14 @@ export class UsageMeter implements Disposable, WriteObserver {
   /** False once the shard has another leader, other hashes or another tree. */
   get isCurrent(): boolean {
     const { record: { start, end }, group } = this.shard;
-    return !this.#isDisposed && group.isLeader && start === this.#hashes.start &&
-      end === this.#hashes.end;
+    // Work is skipped meanwhile, so a leader that returns needs a new meter.
+    if (!group.isLeader) this[Symbol.dispose]();
+    return !this.#isDisposed && start === this.#hashes.start && end === this.#hashes.end;
   }
 
   /** True until every limited prefix was measured once. */
   get isInFirstPass(): boolean {
-    return this.#pass !== undefined;
+    return this.#isInFirstPass;
   }
 
   [Symbol.dispose](): void {
@@ -157,7 +189,11 @@ export class UsageMeter implements Disposable, WriteObserver {
     if (space !== userSpace && space !== indexSpace) return;
     const key = space === userSpace ? treeKey.slice(1) : indexedKeyOf(treeKey);
     if (key !== this.#last?.key) {
-      const tracked = this.#rules.prefixesOver(key).flatMap((prefix) => this.#track(prefix) ?? []);
+      const tracked = this.#rules.prefixesOver(key).flatMap((prefix) => {
+        const fits = this.#tracked.has(prefix) || this.#waiting.hasRoom(this.#patternOf(prefix));
+        this.#isPassDue ||= !fits;
+        return fits ? this.#track(prefix) : [];
+      });
       for (const one of tracked) this.#noteChange(one);
       this.#last = { key, tracked };
     }
@@ -184,16 +220,16 @@ export class UsageMeter implements Disposable, WriteObserver {
     const hasOtherInstances = rules.patterns.length !== before.patterns.length ||
       rules.patterns.some(({ prefix }) => before.patterns.every((old) => old.prefix !== prefix));
     if (hasOtherInstances || set.length + removed.length > roundCountMax) {
-      this.#pass = this.#allPrefixes();
-      return;
+      this.#isInFirstPass = true;
+      return this.#startPass();
     }
+    // An instance that was too small to keep may be near a lower limit.
+    this.#isPassDue ||= rules.patterns !== before.patterns && this.#kept.usedRatio >= smallPart;
     for (const prefix of [...set.map((quota) => quota.prefix), ...removed]) {
       // Another limit for the same prefix changes no usage.
-      if ((before.quotaOf(prefix) === undefined) === (rules.quotaOf(prefix) === undefined)) {
-        continue;
-      }
+      const staysLimited = before.quotaOf(prefix) && rules.quotaOf(prefix);
+      if (staysLimited && this.#tracked.has(prefix)) continue;
       const tracked = this.#track(prefix);
-      if (tracked === undefined) continue;
       tracked.writtenBytes = Infinity;
       this.#noteChange(tracked);
     }
@@ -206,32 +242,33 @@ export class UsageMeter implements Disposable, WriteObserver {
       await this.#tracked.get(prefix)?.measuring;
       if (!this.isCurrent) return;
       const tracked = this.#track(prefix);
-      if (tracked === undefined || this.#clock.monotonicMs() < tracked.dueMs) continue;
+      if (this.#clock.monotonicMs() < tracked.dueMs) continue;
       const isStale = tracked.usage === undefined || this.#changed.has(tracked) ||
         (this.#aging.has(tracked) && this.#hasAged(tracked, this.shard.upkeep.wantedHorizons()));
       if (isStale) await this.#measure(tracked, slices);
     }
   }
 
-  /** Measures a bounded number of the prefixes that have changed, and continues the first pass. */
+  /** Measures a bounded number of the prefixes that have changed, and continues a pass. */
   async runRound(slices: Slices): Promise<void> {
     await this.#noteCatalogChanges(slices);
     for (const tracked of await this.#chooseChanged(slices)) {
       if (this.#changed.has(tracked)) await this.#measure(tracked, slices);
     }
+    const hasNewRoom = this.#crowded.keys().some((pattern) => this.#kept.hasRoom(pattern));
+    if (this.#pass === undefined && (this.#isPassDue || hasNewRoom)) this.#startPass();
     const pass = this.#pass;
     for (let count = 0; pass && pass === this.#pass && count < roundCountMax; count++) {
       const next = await pass.next().catch((error) => {
         if (!(error instanceof StorageError)) throw error;
-        this.#pass = this.#allPrefixes();
+        this.#startPass();
       });
       if (next === undefined || !this.isCurrent) return;
-      if (next.done && pass === this.#pass) this.#pass = undefined;
-      const tracked = next.value === undefined ? undefined : this.#track(next.value);
-      if (tracked !== undefined) await this.#measure(tracked, slices);
+      if (next.done && pass === this.#pass) this.#endPass();
+      if (next.value !== undefined) await this.#measure(this.#track(next.value), slices);
       await slices.next();
     }
-    this.#forgetEmpty();
+    await this.#forgetUnneeded(slices);
   }
 
   /** Returns up to `countMax` results that a reader lacks. `known` has its last sequence number by meter. */
@@ -242,16 +279,39 @@ export class UsageMeter implements Disposable, WriteObserver {
     const hasMore = start + countMax < this.#results.length;
     const sequence = hasMore ? results[countMax - 1].sequence : this.#sequence;
     const rows = results.filter((result) => this.#isLatest(result)).map(({ row }) => row);
-    const isComplete = this.#pass === undefined && !hasMore;
-    const isBusy = this.#isBusy;
-    return { ...this.#hashes, meter: this.#id, after, sequence, rows, isComplete, hasMore, isBusy };
+    return {
+      ...{ ...this.#hashes, meter: this.#id, after, sequence, rows, hasMore },
+      isComplete: !this.#isInFirstPass && !hasMore,
+      isBusy: this.#isBusy || this.#pass !== undefined,
+      ...this.#crowded.size > 0 && { crowded: [...this.#crowded.keys()] },
+    };
   }
 
-  #track(prefix: string): Tracked | undefined {
+  #startPass(): void {
+    this.#pass = this.#allPrefixes();
+    this.#passCount++;
+    this.#isPassDue = false;
+  }
+
+  #endPass(): void {
+    this.#pass = undefined;
+    this.#isInFirstPass = false;
+    for (const [pattern, passCount] of this.#crowded) {
+      if (passCount < this.#passCount) this.#crowded.delete(pattern);
+    }
+  }
+
+  #patternOf(prefix: string): string | undefined {
+    const quota = this.#rules.quotaOf(prefix);
+    return quota?.isPattern && quota.prefix;
+  }
+
+  #track(prefix: string): Tracked {
     let tracked = this.#tracked.get(prefix);
-    if (tracked !== undefined || this.#tracked.size >= trackedCountMax) return tracked;
+    if (tracked !== undefined) return tracked;
     tracked = {
       prefix,
+      pattern: this.#patternOf(prefix),
       usage: undefined,
       sequence: 0,
       writtenBytes: 0,
@@ -260,6 +320,7 @@ export class UsageMeter implements Disposable, WriteObserver {
       measuring: undefined,
     };
     this.#tracked.set(prefix, tracked);
+    this.#waiting.add(tracked.pattern, 1);
     return tracked;
   }
 
@@ -323,7 +384,7 @@ export class UsageMeter implements Disposable, WriteObserver {
       if (++count % checksPerStep === 0) await slices.next();
       if (nowMs < tracked.dueMs) continue;
       // Without a result, a prefix may be one that was not kept.
-      const isUnknown = tracked.usage === undefined && this.#tracked.size > keptCountMax;
+      const isUnknown = tracked.sequence === 0 && !this.#kept.hasRoom(tracked.pattern, smallPart);
       const ratio = isUnknown ? 1 : this.#ratioOf(tracked);
       const urgency = Math.min(ratio, 4) * (nowMs - sinceMs + 1_000);
       if (ratio >= nearRatio) near.push({ tracked, urgency });
@@ -357,9 +418,12 @@ export class UsageMeter implements Disposable, WriteObserver {
   async #read(tracked: Tracked, slices: Slices): Promise<void> {
     const { engine, replica, upkeep } = this.shard;
     const { prefix, writtenBytes } = tracked;
-    this.#changed.delete(tracked);
+    // The writes of an entry that is still being applied were announced, but cannot be read yet.
+    if (!engine.isSuspended) {
+      this.#changed.delete(tracked);
+      tracked.writtenBytes = 0;
+    }
     this.#last = undefined;
-    tracked.writtenBytes = 0;
     tracked.measuredIndex = engine.applied.index;
     const isLimited = this.#rules.quotaOf(prefix) !== undefined;
     try {
@@ -384,9 +448,7 @@ export class UsageMeter implements Disposable, WriteObserver {
     if (this.#tracked.get(prefix) !== tracked) return;
     const [before, after] = [bytesOf(tracked.usage), bytesOf(usage)];
     tracked.usage = usage;
-    if (sequence === 0 && this.#tracked.size > keptCountMax && this.#ratioOf(tracked) < nearRatio) {
-      if (!this.#changed.has(tracked)) return this.#forget(tracked);
-    }
+    if (sequence === 0 && !this.#keep(tracked)) return;
     const pauseMs = usage.cost > freeCostMax ? usage.cost / costPerPauseMs : 0;
     tracked.dueMs = this.#clock.monotonicMs() + Math.min(pauseMs, pauseMsMax);
     const isAging = usage.isInMemory ||
@@ -401,23 +463,51 @@ export class UsageMeter implements Disposable, WriteObserver {
     }
   }
 
+  /** Moves a prefix with its first result to the kept ones. Returns false if it has no room there. */
+  #keep(tracked: Tracked): boolean {
+    const pattern = this.#patternOf(tracked.prefix);
+    const isNear = this.#ratioOf(tracked) >= nearRatio;
+    if (pattern !== undefined && !this.#kept.hasRoom(pattern, isNear ? 1 : smallPart)) {
+      if (isNear) this.#crowded.set(pattern, this.#passCount);
+      if (isNear || !this.#changed.has(tracked)) this.#forget(tracked);
+      return false;
+    }
+    this.#waiting.add(tracked.pattern, -1);
+    this.#kept.add(tracked.pattern = pattern, 1);
+    return true;
+  }
+
   #isLatest({ sequence, row: [prefix] }: Result): boolean {
     return this.#tracked.get(prefix)?.sequence === sequence;
   }
 
   #forget(tracked: Tracked): void {
     this.#tracked.delete(tracked.prefix);
+    (tracked.sequence === 0 ? this.#waiting : this.#kept).add(tracked.pattern, -1);
+    this.#changed.delete(tracked);
     this.#aging.delete(tracked);
     this.#empty.delete(tracked);
     this.#last = undefined;
   }
 
-  /** Forgets the empty prefixes once they are the majority. Readers then begin anew, and forget them too. */
-  #forgetEmpty(): void {
-    if (this.#empty.size <= Math.max(emptyCountMin, this.#tracked.size / 2)) return;
-    for (const tracked of this.#empty) {
-      if (!this.#changed.has(tracked) && tracked.measuring === undefined) this.#forget(tracked);
+  /**
+   * Forgets the empty prefixes once they are the majority, and the small ones too if room is short. Readers then begin
+   * anew, and forget them as well.
+   */
+  async #forgetUnneeded(slices: Slices): Promise<void> {
+    const isShort = this.#kept.usedRatio >= nearlyFullPart;
+    if (!isShort && this.#empty.size <= Math.max(emptyCountMin, this.#tracked.size / 2)) return;
+    const isUnneeded = (tracked: Tracked): boolean =>
+      tracked.sequence > 0 && !this.#changed.has(tracked) && tracked.measuring === undefined &&
+      (this.#empty.has(tracked) ||
+        (!this.#kept.hasRoom(tracked.pattern, smallPart) && this.#ratioOf(tracked) < nearRatio));
+    const unneeded: Tracked[] = [];
+    for (const [count, tracked] of [...isShort ? this.#tracked.values() : this.#empty].entries()) {
+      if (isUnneeded(tracked)) unneeded.push(tracked);
+      if (count % checksPerStep === 0) await slices.next();
     }
+    if (unneeded.length < freedPartMin * this.#instanceCountMax) return;
+    for (const tracked of unneeded) if (isUnneeded(tracked)) this.#forget(tracked);
     this.#id = this.#newId();
   }
 

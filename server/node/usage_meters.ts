@@ -8,7 +8,7 @@
 import { type Quota, QuotaRules } from "../../sharding/cluster/state/quota_state.ts";
 import { type Clock, Slices, withTimeLimit } from "../../storage/env/mod.ts";
 import type { ShardParts } from "./shard.ts";
-import { UsageMeter, type UsageReport } from "./usage_meter.ts";
+import { instanceCountMax, UsageMeter, type UsageReport } from "./usage_meter.ts";
 
 /** A request for the results that a node lacks. Between nodes as JSON, from protocol 20. */
 export interface UsageQuestion {
@@ -25,6 +25,8 @@ export interface UsageMetersConfig {
   readonly clock: Clock;
   /** Differs between all nodes, and between the starts of one. */
   readonly name: string;
+  /** Tests lower it. */
+  readonly instanceCountMax?: number;
   shards(): readonly ShardParts[];
   quotas(): readonly Quota[];
 }
@@ -86,7 +88,12 @@ export class UsageMeters {
       this.#rules = new QuotaRules(quotas, this.#rules);
       for (const meter of kept) meter.follow(this.#rules);
     }
-    const config = { clock, rules: this.#rules, newId: () => `${name}.${++this.#idCount}` };
+    const config = {
+      clock,
+      rules: this.#rules,
+      instanceCountMax: this.#config.instanceCountMax ?? instanceCountMax,
+      newId: () => `${name}.${++this.#idCount}`,
+    };
     return this.#meters = led.map((shard) =>
       kept.find((meter) => meter.shard === shard) ?? new UsageMeter(shard, config)
     );

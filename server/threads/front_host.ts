@@ -53,7 +53,7 @@ export interface FrontSetup {
 export interface NodeState {
   readonly given: readonly AccessToken[];
   readonly endedTokens: AccessState["endedTokens"];
-  /** False while the main thread must serve writes, because it may have to measure their quotas first. */
+  /** False while the main thread must serve writes, because only it can tell whether their quotas are exceeded. */
   readonly isUsageKnown: boolean;
   readonly isClosed: boolean;
   readonly isAccessBehind: boolean;
@@ -225,7 +225,7 @@ export class FrontHost implements FrontsView {
     const state: NodeState = {
       given,
       endedTokens,
-      isUsageKnown: quotas.isKnown,
+      isUsageKnown: quotas.isKnown && quotas.crowdedOver === undefined,
       isClosed,
       isAccessBehind: cluster.isAccessBehind,
       removal: cluster.removal,

@@ -183,7 +183,9 @@ export class PeerBook {
     // A restart compares the node's settings with the reports before the log is applied.
     const isReported = machine.state.memberSettings !== machine.durableState.memberSettings ||
       machine.state.retiredTokens !== machine.durableState.retiredTokens;
-    if (!isOther && !isSealed && !hasNewKey && !isFinalized && !isReported) return;
+    // After a restart, writes wait for the quotas only if the node has stored one.
+    const hasFirstQuota = !!access?.quotas.length && !machine.durableState.access?.quotas.length;
+    if (!(isOther || isSealed || hasNewKey || isFinalized || isReported || hasFirstQuota)) return;
     [this.#members, this.#seals] = [members, access?.seals];
     if (isOther) this.#tellChannel();
     this.#requestFlush();

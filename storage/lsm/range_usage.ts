@@ -60,6 +60,8 @@ const preciseSampleCountMin = 128;
 const preciseSampleCountMax = 2_048;
 /** Bounds the reads of a larger sample, if blocks are large. */
 const sampledBytesMax = 32 * 1_048_576;
+/** With fewer steps of a sample in the limit, chance alone could exceed it. */
+const stepsPerLimitMin = 16;
 /** A sampled entry costs as much as reading this many blocks in order. */
 const blocksPerSample = 2;
 const costPerSample = 64;
@@ -85,7 +87,7 @@ export async function rangeUsage(tree: Tree, request: UsageRequest): Promise<Ran
       : Math.min(preciseSampleCountMax, Math.max(preciseSampleCountMin, affordedCount));
     const isSmall = blockCount <= blocksPerSample * sampleCount;
     await scan.read(isSmall ? runs : []);
-    if (!isSmall) await scan.sample(sampleCount);
+    if (!isSmall) await scan.sample(sampleCount, request.preciseFromBytes / stepsPerLimitMin);
   }
   return tally;
 }
@@ -142,8 +144,9 @@ class RangeScan {
     }
   }
 
-  /** Estimates the entries in the tables from a sample. */
-  async sample(count: number): Promise<void> {
+  /** Estimates the entries in the tables from a sample. With larger steps than `stepBytesMax`, it takes a lower bound. */
+  async sample(count: number, stepBytesMax: number): Promise<void> {
+    const { liveBytes, retainedBytes } = this.#tally;
     const parts: { table: SstableReader; run: number; start: number; end: number }[] = [];
     for (const [run, { tables }] of this.#runs.entries()) {
       for (const table of tables) {
@@ -169,6 +172,14 @@ class RangeScan {
       }
       passedBytes += end - start;
     }
+    if (stepBytes <= stepBytesMax) return;
+    // Two standard deviations, which are 0 if all entries are in the same state.
+    const marginOf = (sizeBytes: number): number => {
+      const othersBytes = Math.max(0, Math.round(count - sizeBytes / stepBytes)) * stepBytes;
+      return Math.min(sizeBytes, 2 * Math.sqrt(sizeBytes * othersBytes / count));
+    };
+    this.#tally.liveBytes -= marginOf(this.#tally.liveBytes - liveBytes);
+    this.#tally.retainedBytes -= marginOf(this.#tally.retainedBytes - retainedBytes);
   }
 
   /** Returns the entry of the range that is nearest to an offset, within that block. */

@@ -6,7 +6,9 @@
 import {
   clientPolicyOf,
   type Command,
+  instanceCountMax,
   prefixRange,
+  type Quota,
   retainedFactor,
   rewriteKindOf,
   withPrefixOf,
@@ -57,6 +59,9 @@ export class QuotaLimits {
   /** The exceeded quotas, in the order of their prefixes. An HTTP worker has them from the main thread. */
   exceeded: readonly QuotaUse[] = [];
 
+  /** Returns the pattern that limits a key, if its instance cannot be tracked. Undefined while all can. */
+  crowdedOver: ((key: string) => Quota | undefined) | undefined;
+
   /** Returns the view of one request. */
   forCaller(rights: Rights): CallerQuotas {
     return new CallerView(this, rights);
@@ -78,11 +83,15 @@ class CallerView implements CallerQuotas {
   }
 
   get refusalOf(): CallerQuotas["refusalOf"] {
-    const { exceeded } = this.#limits;
-    return exceeded.length === 0 ? undefined : (command) => {
+    const { exceeded, crowdedOver } = this.#limits;
+    return exceeded.length === 0 && crowdedOver === undefined ? undefined : (command) => {
       for (const key of clientPolicyOf(command).quotaKeys(command)) {
         const use = withPrefixOf(exceeded, key).findLast((one) => !admits(one, command));
         if (use) return refusal(use, this.#rights.covers("read", prefixRange(use.prefix)));
+        const pattern = crowdedOver?.(key);
+        if (pattern && rewriteKindOf(command) === undefined) {
+          return crowdedRefusals.getOrInsertComputed(pattern, newCrowdedRefusal);
+        }
       }
       return undefined;
     };
@@ -103,6 +112,15 @@ function admits({ liveBytes, retainedBytes, backlogBytes }: QuotaUse, command: C
 
 /** A batch recognizes a refusal by its identity. The second error of a pair shows the usage. */
 const refusals = new WeakMap<QuotaUse, (RequestError | undefined)[]>();
+
+const crowdedRefusals = new WeakMap<Quota, RequestError>();
+
+function newCrowdedRefusal({ prefix, sizeBytesMax: limit }: Quota): RequestError {
+  const message = `Cannot write: the quota on ${keyShown(prefix)} has too many instances near ` +
+    `their limits, and a shard tracks only ${instanceCountMax}; raise that quota, or add shards`;
+  const details = { ...prefixDetails(prefix), limit, reason: "too_many_instances" };
+  return new RequestError("quota_exceeded", message, details);
+}
 
 /** @param showsUsage False if the caller cannot read all keys under the prefix. */
 function refusal(use: QuotaUse, showsUsage: boolean): RequestError {

@@ -8,6 +8,8 @@
  * @module
  */
 import {
+  hashOfKey,
+  type Quota,
   QuotaRules,
   retainedFactor,
   type ShardBytes,
@@ -30,6 +32,8 @@ const askMsMax = 2_000;
 const stragglerMsMax = 3_000;
 const catchUpMsMax = 5_000;
 const retryMs = 100;
+/** The part of its time that a write keeps for itself. */
+const writePart = 1 / 4;
 const awaitedCountMax = 100_000;
 const askedCountMax = 1_000;
 /** Exceeded quotas that each round names in turn, because a shard with a small part of one takes its time. */
@@ -105,11 +109,15 @@ export class Quotas extends QuotaLimits {
     return this.#withLimit(prefix, this.#uses.get(prefix));
   }
 
-  /** Resolves once the reachable shards have measured some prefixes, as far as they have changed. */
-  async refresh(prefixes: readonly string[]): Promise<void> {
+  /**
+   * Resolves once the reachable shards have measured some prefixes, as far as they have changed. A silent member delays
+   * that, so it waits for at most half of the remaining time.
+   */
+  async refresh(prefixes: readonly string[], deadlineMs: number): Promise<void> {
     if (this.rules.quotas.length === 0 && !this.#isAsking) return;
-    for (const prefix of prefixes) this.#wanted.add(prefix);
-    do await this.#request().promise; while (prefixes.some((prefix) => this.#wanted.has(prefix)));
+    const { clock } = this.#context;
+    const limitMs = Math.max(0, deadlineMs - clock.monotonicMs()) / 2;
+    await withTimeLimit(this.#measure(prefixes), { clock, limitMs });
   }
 
   override whenKnown(keys: () => readonly string[], deadlineMs: number): Promise<void> | undefined {
@@ -143,14 +151,30 @@ export class Quotas extends QuotaLimits {
       this.#context.clock.monotonicMs() >= this.#firstReportMs + stragglerMsMax;
   }
 
+  async #measure(prefixes: readonly string[]): Promise<void> {
+    for (const prefix of prefixes) this.#wanted.add(prefix);
+    do await this.#request().promise; while (prefixes.some((prefix) => this.#wanted.has(prefix)));
+  }
+
+  #crowdedOver(key: string): Quota | undefined {
+    const hash = hashOfKey(key, this.#context.cluster.shardMap.rule);
+    return this.rules.prefixesOver(key).values().map((prefix) => {
+      const quota = this.rules.quotaOf(prefix);
+      return quota?.isPattern && this.#shards.isUntracked(hash, quota.prefix, prefix) && quota;
+    }).find((quota) => typeof quota === "object");
+  }
+
   async #awaitUsage(prefixes: readonly string[], deadlineMs: number): Promise<void> {
     const { clock, closing } = this.#context;
+    const startMs = clock.monotonicMs();
     if (prefixes.length === 0) return;
-    await this.refresh(prefixes);
+    await this.refresh(prefixes, deadlineMs);
+    // The write needs time too, and may succeed without the shards that are silent.
+    const untilMs = deadlineMs - Math.max(retryMs, (deadlineMs - startMs) * writePart);
     while (!this.isKnown && !this.#hasReports) {
-      if (closing.aborted || clock.monotonicMs() + retryMs >= deadlineMs) return;
+      if (closing.aborted || clock.monotonicMs() + retryMs >= untilMs) return;
       await clock.sleep(retryMs);
-      await this.refresh(prefixes);
+      await this.refresh(prefixes, untilMs);
     }
     if (this.#awaited.size >= awaitedCountMax) this.#awaited.clear();
     for (const prefix of this.isKnown ? [] : prefixes) this.#awaited.add(prefix);
@@ -228,6 +252,7 @@ export class Quotas extends QuotaLimits {
       (isCaughtUp && patterns === this.rules.patterns && this.#hasReports &&
         this.#shards.hasAllPrefixes);
     if (this.isKnown) this.#awaited.clear();
+    this.crowdedOver = this.#shards.isCrowded ? (key) => this.#crowdedOver(key) : undefined;
     this.onChange?.();
     if (this.#wanted.size > 0 || reports.some(({ hasMore }) => hasMore)) this.#request();
     if (!startsRound) return;
@@ -279,6 +304,7 @@ export class Quotas extends QuotaLimits {
     const set: QuotaUse[] = [];
     const removed: string[] = [];
     let needsSpace = false;
+    const countsStoredBytes = this.#context.node.protocol() < 20;
     for (const prefix of prefixes) {
       const before = this.#uses.get(prefix);
       const use = this.#nextUse(prefix, before);
@@ -290,7 +316,8 @@ export class Quotas extends QuotaLimits {
       else if (before !== undefined && isExceeded(before)) removed.push(prefix);
       // A full prefix that nobody writes gains nothing from further releases.
       needsSpace ||= use !== undefined &&
-        use.retainedBytes > nearlyFullRatio * retainedFactor * use.sizeBytesMax;
+        (countsStoredBytes ? use.liveBytes : use.retainedBytes / retainedFactor) >
+          nearlyFullRatio * use.sizeBytesMax;
     }
     this.exceeded = withChanges(this.exceeded, { set, removed });
     if (needsSpace) this.#context.node.releaseHistory?.();

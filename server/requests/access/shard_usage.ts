@@ -15,6 +15,7 @@ export interface TotalUsage {
 }
 
 interface ShardCopy extends Pick<UsageReport, "start" | "end" | "meter"> {
+  crowded?: UsageReport["crowded"];
   sequence: number;
   isComplete: boolean;
   readonly rows: Map<string, UsageReport["rows"][number]>;
@@ -39,6 +40,18 @@ export class ShardUsage {
     return this.#shards.every(({ isComplete }) => isComplete);
   }
 
+  /** True if some shard has more instances of a pattern than it can track. */
+  get isCrowded(): boolean {
+    return this.#shards.some(({ crowded }) => crowded !== undefined);
+  }
+
+  /** Returns whether the shard of a hash may have no room to track an instance of a pattern. */
+  isUntracked(hash: number, pattern: string, prefix: string): boolean {
+    return this.#shards.some(({ start, end, crowded, isComplete, rows }) =>
+      start <= hash && hash < end && isComplete && crowded?.includes(pattern) && !rows.has(prefix)
+    );
+  }
+
   /** Adds a report, and adds the prefixes whose totals may have changed to `changed`. */
   take(report: UsageReport, changed: Set<string>): void {
     const { start, end, meter, sequence, isComplete } = report;
@@ -52,7 +65,7 @@ export class ShardUsage {
       copy = { start, end, meter, sequence, isComplete, rows: new Map() };
       this.#shards = [...this.#shards.filter((other) => !replaced.includes(other)), copy];
     }
-    Object.assign(copy, { sequence, isComplete });
+    Object.assign(copy, { sequence, isComplete, crowded: report.crowded });
     for (const row of report.rows) {
       copy.rows.set(row[0], row);
       changed.add(row[0]);

@@ -87,3 +87,26 @@ Deno.test("Engine.usageOf() estimates a large range, and finds nothing in one th
   }
   await engine.close();
 });
+
+Deno.test("Engine.usageOf() does not mistake a few live keys among dead ones for a full range", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options });
+  const keys = Array.from({ length: 4_000 }, (_, at) => `k${10_000 + at}`);
+  applyEntry(engine, keys.map((key) => ({ key, value: noise(500) })));
+  await engine.flush();
+  const measure = async (start: string) => {
+    const { liveBytes } = await engine.usageOf({
+      ranges: [{ start, end: "l" }],
+      version: engine.applied.lastVersion,
+      horizons: { ...engine.applied.horizons, userVersion: engine.applied.lastVersion },
+      preciseFromBytes: 600,
+      slices: new Slices(clock),
+    });
+    return liveBytes;
+  };
+  ok(await measure("k") > 2_000_000);
+  applyEntry(engine, keys.slice(8).map((key) => ({ key, value: undefined })));
+  await engine.flush();
+  // One sampled entry stands for two.
+  for (const [at, key] of keys.slice(0, 8).entries()) ok(await measure(key) < 540 * (8 - at), key);
+  await engine.close();
+});

@@ -86,7 +86,8 @@ export function quotaRoutes(quotas: Quotas) {
         }
         const select = () =>
           pattern ? fullestInstances(quotas, pattern, selection) : quotasUnder(quotas, selection);
-        await quotas.refresh(select().flatMap((one) => one.isPattern ? [] : one.prefix));
+        const prefixes = select().flatMap((one) => one.isPattern ? [] : one.prefix);
+        await quotas.refresh(prefixes, exchange.deadlineMs);
         const listed = select();
         const more = listed.length > limit;
         return exchange.answerObject({
@@ -113,7 +114,7 @@ export function quotaRoutes(quotas: Quotas) {
         const quota = { prefix, sizeBytesMax: bytes, isPattern };
         await change(exchange, quota);
         await catchUp(exchange);
-        await quotas.refresh(isPattern ? [] : [prefix]);
+        await quotas.refresh(isPattern ? [] : [prefix], exchange.deadlineMs);
         // A concurrent request may have removed it.
         const [shown = quotaObject({ ...quota, liveBytes: 0, retainedBytes: 0 }, isPattern)] =
           quotaObjects(quotas, [quota]);
@@ -136,7 +137,7 @@ export function quotaRoutes(quotas: Quotas) {
         const deleted = cluster.access.quotas.some((quota) => quota.prefix === prefix);
         if (deleted) await change(exchange, { prefix });
         await catchUp(exchange);
-        await quotas.refresh([]);
+        await quotas.refresh([], exchange.deadlineMs);
         return exchange.answerObject({ deleted });
       },
     }),

@@ -5,6 +5,7 @@
  */
 import { equal } from "node:assert/strict";
 import { createHash } from "node:crypto";
+import { UsageMeters } from "../../../../server/node/usage_meters.ts";
 import { appConfig } from "../../../../server/requests/context/context.ts";
 import { clientOf } from "../../../support/server/cluster_client.ts";
 import { idleNode } from "../../../support/server/harness.ts";
@@ -15,19 +16,27 @@ export class QuotaCluster implements AsyncDisposable {
   readonly cluster: ArchivedCluster;
   /** The JSON of all requests for usage, and of their responses. */
   exchangedBytes = 0;
+  /** A member that is connected, but takes too long to report. */
+  slowName: string | undefined;
+  readonly #instanceCountMax: number | undefined;
   readonly #nodes = new Map<
     string,
     { send: ReturnType<typeof clientOf>; closing: AbortController }
   >();
   #valueCount = 0;
 
-  private constructor(cluster: ArchivedCluster) {
+  private constructor(cluster: ArchivedCluster, instanceCountMax: number | undefined) {
+    this.#instanceCountMax = instanceCountMax;
     this.cluster = cluster;
   }
 
-  static async open(names: readonly string[], options: ArchivedOptions): Promise<QuotaCluster> {
+  static async open(
+    names: readonly string[],
+    { instanceCountMax, ...options }: ArchivedOptions & { instanceCountMax?: number },
+  ): Promise<QuotaCluster> {
     const opened = new QuotaCluster(
       ArchivedCluster.closed(names, { segmentSizeBytes: 4_194_304, ...options }),
+      instanceCountMax,
     );
     await opened.cluster.start(names.map((name) => [name, undefined]), { isArchiving: false });
     await opened.cluster.run(1_500);
@@ -55,7 +64,8 @@ export class QuotaCluster implements AsyncDisposable {
   send(
     method: string,
     path: string,
-    { json, at = "a", authorization = "Bearer r" }: {
+    { json, at = "a", authorization = "Bearer r", timeout = "5s" }: {
+      timeout?: string;
       json?: unknown;
       at?: string;
       authorization?: string;
@@ -63,7 +73,11 @@ export class QuotaCluster implements AsyncDisposable {
   ): ReturnType<ReturnType<typeof clientOf>> {
     const node = this.#nodes.get(at);
     if (node === undefined) throw new Error(`${at} does not run`);
-    const headers = { authorization, "content-type": "application/json" };
+    const headers = {
+      authorization,
+      "content-type": "application/json",
+      "ankylo-timeout": timeout,
+    };
     return node.send(method, path, { headers, body: JSON.stringify(json) });
   }
 
@@ -98,11 +112,18 @@ export class QuotaCluster implements AsyncDisposable {
   #serve(nodeName: string): void {
     const { node, clock } = this.cluster.member(nodeName);
     const closing = new AbortController();
+    const instanceCountMax = this.#instanceCountMax;
+    const meters = instanceCountMax === undefined ? undefined : new UsageMeters({
+      ...{ clock, name: nodeName, instanceCountMax },
+      shards: () => node.parts.shards,
+      quotas: () => node.cluster.access.quotas,
+    });
     const send = clientOf(this.cluster, {
       ...{ database: node.database, cluster: node.cluster, peers: node.peers, clock },
       node: idleNode({
         quotaUsage: async (question) => {
-          const reports = await node.quotaUsage(question);
+          if (nodeName === this.slowName) await clock.sleep(3_000);
+          const reports = await (meters?.report(question) ?? node.quotaUsage(question));
           this.exchangedBytes += JSON.stringify([question, reports]).length;
           return reports;
         },

@@ -20,7 +20,7 @@ function json(body: object, headers: Record<string, string> = {}) {
 
 /** Returns an application whose shards tell the same size for each prefix. */
 function measured(...shards: (readonly [start: number, end: number, sizeBytes: number])[]) {
-  const told = { shards, roundCount: 0, protocol: 20 };
+  const told = { shards, roundCount: 0, releaseCount: 0, protocol: 20 };
   const quotaUsage = ({ startsRound }: UsageQuestion) => {
     if (startsRound) told.roundCount++;
     return Promise.resolve(
@@ -31,7 +31,12 @@ function measured(...shards: (readonly [start: number, end: number, sizeBytes: n
   };
   const prefixBytes = (prefixes: readonly string[]) =>
     Promise.resolve([{ start: 0, end: hashCount, sizesBytes: prefixes.map(() => 77) }]);
-  const node = idleNode({ quotaUsage, prefixBytes, protocol: () => told.protocol });
+  const node = idleNode({
+    quotaUsage,
+    prefixBytes,
+    protocol: () => told.protocol,
+    releaseHistory: () => void told.releaseCount++,
+  });
   const h = harness({ tokens: [{ name: "root", token: "r" }] }, node);
   const set = (prefix: string, bytes: unknown) =>
     h.send(
@@ -212,6 +217,7 @@ Deno.test("Quotas counts stored bytes, and takes no pattern, before protocol 20"
   const h = measured([0, hashCount, 1]);
   h.told.protocol = 19;
   equal((await (await h.set("a/", 76)).json()).used, 77);
+  equal(h.told.releaseCount, 1, "etcd's history may be what fills it");
   await problem(await h.put("a/1"), 507, "quota_exceeded");
   await problem(await h.set("t/*/", 1), 503, "upgrading");
   h.closing.abort();
