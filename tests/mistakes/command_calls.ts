@@ -155,6 +155,7 @@ const lines: readonly (string | CommandCall)[] = [
   "retention list",
   "retention remove a/ --yes",
   "vacuum --prefix a/",
+  "tenant erase t/acme/ 00000000000000010000 --yes",
   "tenant remove t/acme/ --yes",
   "quota set a/ 1GiB",
   "quota list",

@@ -114,6 +114,10 @@ export const maintenanceExamples: Examples = {
     url: "/v1/admin/tenant/erase?prefix=t/acme/",
     response: startedJob("erasure", { prefix: "t/acme/", versionstamp: "0006639c0fbcbcb80000" }),
   },
+  eraseRemovedTenant: {
+    url: "/v1/admin/tenant/erase-removed?prefix=t/acme/&removal=0006639c0fbcbcb80000",
+    response: startedJob("erasure", { prefix: "t/acme/", versionstamp: "0006639c0fbcbcb80000" }),
+  },
   setRetention: {
     url: "/v1/admin/retention?prefix=city/",
     body: { retention: "1d" },

@@ -9,8 +9,14 @@ import type { CliIo } from "../cli_io.ts";
 import { CliError, exitCodes } from "../support/cli_error.ts";
 import { runJob } from "../support/job_follower.ts";
 import { confirmDeletion, requireYesInScript, yesHelp } from "../support/confirmation.ts";
-import { keyBytes, prefixBase64Help, prefixPath, prefixShown } from "../support/key_argument.ts";
-import { counted, printJson, visible } from "../support/output.ts";
+import {
+  keyBytes,
+  prefixBase64Help,
+  prefixPath,
+  prefixShown,
+  withQuery,
+} from "../support/key_argument.ts";
+import { counted, printJson, shellWord, visible } from "../support/output.ts";
 import { countRange } from "../support/range_reads.ts";
 import type { RemovedTenant, Tenant } from "../support/responses.ts";
 import {
@@ -43,6 +49,40 @@ export function defineTenant(command: Command, io: CliIo): void {
     .option("-y, --yes", yesHelp);
   withServer(remove, ["tenant remove t/acme/ --yes", "tenant remove t/acme/ --erase"]);
   remove.action((prefix: string, options: RemoveOptions) => runRemove(io, prefix, options));
+  const erase = command
+    .command("erase")
+    .description(
+      "erase what an earlier removal has dropped; a later tenant of that name keeps its data",
+    )
+    .argument("<prefix>", "the tenant's prefix")
+    .argument("<versionstamp>", "the versionstamp that tenant remove has printed")
+    .option("--key-base64", prefixBase64Help)
+    .option("-y, --yes", yesHelp);
+  withServer(erase, ["tenant erase t/acme/ 0006639c0fbcbcb80000"]);
+  erase.action((prefix: string, removal: string, options: RemoveOptions) =>
+    runErase(io, { prefix, removal }, options)
+  );
+}
+
+async function runErase(
+  io: CliIo,
+  { prefix, removal }: { readonly prefix: string; readonly removal: string },
+  options: RemoveOptions,
+): Promise<void> {
+  const client = clientOf(io, options);
+  const query = { prefix: keyBytes(prefix, options.keyBase64 === true), removal };
+  requireYesInScript(io, options, "a tenant's history");
+  if (options.yes !== true) {
+    confirmDeletion(io, `the history of ${visible(prefix)} before its removal`, "Erasure");
+  }
+  const path = withQuery(`${route}/erase-removed`, query);
+  const erased = await runJob<Required<Pick<Removed, "remnants">>>(io, client, {
+    path,
+    name: "erasure",
+  });
+  if (options.output === "json") await printJson(io, erased);
+  else await io.write(erasureText(erased.remnants));
+  checkErased(erased.remnants, "");
 }
 
 async function runRemove(io: CliIo, prefix: string, options: RemoveOptions): Promise<void> {
@@ -68,9 +108,17 @@ async function runRemove(io: CliIo, prefix: string, options: RemoveOptions): Pro
   if (options.output === "json") await printJson(io, removed);
   else await io.write(removalText(removed) + (remnants ? erasureText(remnants) : ""));
   warnOfAccess(io, removed);
-  if (remnants === undefined || remnants.length === 0) return;
+  // A node that has missed the revocation may have accepted later writes, so that removal is repeated whole.
+  const next =
+    `; to continue, run: ankylo tenant erase ${shellWord(prefix)} ${removed.versionstamp}` +
+    (options.keyBase64 === true ? " --key-base64" : "");
+  checkErased(remnants ?? [], removed.missingNodes.length === 0 ? next : "");
+}
+
+function checkErased(remnants: readonly Remnant[], advice: string): void {
+  if (remnants.length === 0) return;
   const kinds = [...new Set(remnants.map(({ kind }) => kind))].join(", ");
-  const message = `The tenant is removed, but some of its data remains: ${kinds}`;
+  const message = `The tenant is removed, but some of its data remains: ${kinds}${advice}`;
   throw new CliError("erasure_incomplete", message, { exitCode: exitCodes.incomplete });
 }
 

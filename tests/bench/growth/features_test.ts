@@ -27,7 +27,7 @@ const routeReasons: Reasons = {
   "It needs a failover or a lost cluster, and the parts `failover` and `switchover` time those":
     /^(startRestore|(promote|pause|resume)Standby(To)?|(rehearse|check)Promotion|getSwitchover|runSwitchoverStep|(get|override|dismiss)Fencing|listDivergedWrites|adoptItems)$/,
   "It drops a prefix, which the row of partitions times": /^(get|remove)Tenant$/,
-  "It starts a vacuum, which another row times": /^eraseTenant$/,
+  "It starts a vacuum, which another row times": /^erase(Removed)?Tenant$|^tenant erase$/,
   "The audit log has a bounded size": /^startAuditCheck$/,
 };
 

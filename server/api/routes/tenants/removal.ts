@@ -5,8 +5,15 @@
  *
  * @module
  */
+import { randomBytes } from "node:crypto";
 import { ignore } from "../../../../storage/env/mod.ts";
-import { type AccessChange, type Command, type Database, ShardError } from "../../../node/mod.ts";
+import {
+  type AccessChange,
+  type Command,
+  type Database,
+  type MadeToken,
+  ShardError,
+} from "../../../node/mod.ts";
 import { NodeQuestion } from "../../../requests/context/node_question.ts";
 import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import type { RunningRequest } from "../../../requests/pipeline/cluster_requests.ts";
@@ -49,6 +56,7 @@ export class TenantRemover {
   /** @throws {RequestError} @throws {ShardError} */
   async remove(exchange: MainExchange, { prefix, tokens, rules }: RemovalPlan): Promise<Removal> {
     const ids = new Set(tokens.map(({ id }) => id));
+    const release = tokens.length > 0 ? await reserveName(exchange, prefix) : undefined;
     for (const { id, makers } of tokens) {
       if (makers.some((maker) => ids.has(maker))) continue;
       await changeAccess(exchange, { step: "revoke", id, withMade: true });
@@ -57,6 +65,7 @@ export class TenantRemover {
     for (const rule of rules) await removeRule(exchange, rule);
     const declaration = { action: "drop", prefix } as const;
     const version = await run(exchange, { kind: "declare", declaration });
+    await release?.();
     return { version, leaseCount: await revokeLeases(exchange, ids), missingNodes };
   }
 
@@ -88,6 +97,29 @@ export class TenantRemover {
       await clock.sleep(pollMs);
     }
   }
+}
+
+/**
+ * Issues a token without a secret, so that no sign-up takes the name between the revocation and the drop. After a
+ * failure, the next removal revokes it like any other.
+ *
+ * @returns A function that revokes it.
+ */
+async function reserveName(exchange: MainExchange, prefix: string): Promise<() => Promise<void>> {
+  const { context: { cluster }, caller, deadlineMs } = exchange;
+  const id = randomBytes(8).toString("hex");
+  const token: MadeToken = {
+    id,
+    name: `removal-${id}`,
+    rights: [{ prefix, can: "read" }],
+    digest: randomBytes(32).toString("hex"),
+    makers: [caller.id],
+    tenant: id,
+    createdAtMicros: Math.floor(cluster.nowMicros()),
+  };
+  // A refusal at the limit on tokens must not prevent the removal that frees some.
+  await cluster.run({ kind: "access", change: { step: "create", token } }, { deadlineMs });
+  return () => changeAccess(exchange, { step: "revoke", id, withMade: false });
 }
 
 async function removeRule(

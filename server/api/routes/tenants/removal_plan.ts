@@ -113,6 +113,30 @@ export async function planRemoval(exchange: MainExchange, prefix = ""): Promise<
   return { prefix, tokens: own, sharedTokens: shared, rules };
 }
 
+/**
+ * Checks that erasing a prefix through a version discards only what a removal has dropped.
+ *
+ * @throws {RequestError} @throws {ShardError}
+ */
+export async function checkEarlierRemoval(
+  { context: { database }, deadlineMs }: MainExchange,
+  { prefix, version }: { readonly prefix: string; readonly version: number },
+): Promise<void> {
+  checkForm(prefix);
+  const refusal = roleRefusal(database.role, "write");
+  if (refusal !== undefined) throw refusal;
+  const { drops } = await database.catalog({ deadlineMs });
+  const drop = { prefix: treeKeyOf(prefix), version };
+  const isKnown = drops.some((one) => one.prefix === drop.prefix && one.version === version);
+  // The catalog forgets a drop once no earlier version is readable.
+  if (isKnown || isPassed(drop, horizonsOf(database.retention()))) return;
+  const message = `Cannot erase ${keyShown(prefix)}: it was not removed at that versionstamp`;
+  throw new RequestError("invalid_request", message, {
+    parameter: "removal",
+    reason: "unknown_removal",
+  });
+}
+
 /** Tells whether a caller administers all prefixes of a token, and so may learn of it. */
 export function mayName(rights: Rights, token: MadeToken): boolean {
   return token.rights.every(({ prefix }) => rights.covers("admin", prefixRange(prefix)));
@@ -170,7 +194,19 @@ function checkDropCount(
   const added = countDrops([{ prefix: treeKeyOf(prefix), version: 0 }]) +
     rules.filter(({ kind }) => kind === "index").length;
   if (countDrops(catalog.drops) + added <= removalCountMax) return;
-  const horizons = {
+  const horizons = horizonsOf(retention);
+  const standing = catalog.drops.filter((drop) => !isPassed(drop, horizons));
+  if (countDrops(standing) + added <= removalCountMax) return;
+  const message = `Cannot remove the tenant: the limit is ${removalCountMax} removals and other ` +
+    "drops within the retention period of their keys. Nothing was changed; retry later";
+  throw new RequestError("invalid_request", message, {
+    reason: "too_many_drops",
+    limit: removalCountMax,
+  });
+}
+
+function horizonsOf(retention: RetentionView): Parameters<typeof isPassed>[1] {
+  return {
     userVersion: retention.oldestVersion,
     rules: retention.rules.map((rule) => ({
       prefix: treeKeyOf(rule.prefix),
@@ -181,14 +217,6 @@ function checkDropCount(
       isRetired: false,
     })),
   };
-  const standing = catalog.drops.filter((drop) => !isPassed(drop, horizons));
-  if (countDrops(standing) + added <= removalCountMax) return;
-  const message = `Cannot remove the tenant: the limit is ${removalCountMax} removals and other ` +
-    "drops within the retention period of their keys. Nothing was changed; retry later";
-  throw new RequestError("invalid_request", message, {
-    reason: "too_many_drops",
-    limit: removalCountMax,
-  });
 }
 
 function invalid(reason: string, why: string): RequestError {

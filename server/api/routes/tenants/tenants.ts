@@ -8,7 +8,7 @@ import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import { readProblems, route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
 import type { RequestServer } from "../../../requests/pipeline/request_server.ts";
-import { required, text } from "../../../formats/fields.ts";
+import { moment, required, text } from "../../../formats/fields.ts";
 import { keyText, prefixDetails } from "../../../formats/keys.ts";
 import {
   described,
@@ -24,7 +24,13 @@ import { jobResponse, type Jobs } from "../admin/jobs.ts";
 import type { LogPurge } from "../admin/log_purge.ts";
 import { readableUntil, TenantEraser } from "./erasure.ts";
 import { type Removal, TenantRemover } from "./removal.ts";
-import { mayName, planRemoval, type RemovalPlan, ruleKinds } from "./removal_plan.ts";
+import {
+  checkEarlierRemoval,
+  mayName,
+  planRemoval,
+  type RemovalPlan,
+  ruleKinds,
+} from "./removal_plan.ts";
 
 const path = "/v1/admin/tenant";
 const tokenList = listSchema(objectSchema("TenantToken", { id: "string", name: "string" }));
@@ -108,13 +114,9 @@ export function tenantRoutes(
       query: common.query,
       problems: [...writeProblems, "refused", "upgrading"],
       async handle(exchange, { prefix }) {
-        const { context: { database, node }, deadlineMs } = exchange;
+        const { context: { database }, deadlineMs } = exchange;
         const plan = await planRemoval(exchange, prefix);
-        const upgrade = await node.upgrade.status({ deadlineMs, ignoresStandbys: true });
-        if (upgrade.downgradeProtocol !== null) {
-          const message = "Cannot erase a tenant until the upgrade of the cluster is finalized";
-          throw new RequestError("upgrading", message);
-        }
+        await checkFinalized(exchange);
         const catalog = await database.catalog({ deadlineMs });
         const first = { deadlineMs, limit: 1, keysOnly: true };
         const hadKeys = (await database.scan(prefixRange(prefix), first)).entries.length > 0;
@@ -132,7 +134,38 @@ export function tenantRoutes(
         });
       },
     }),
+    route({
+      ...jobResponse,
+      method: "POST",
+      path: `${path}/erase-removed`,
+      operation: "eraseRemovedTenant",
+      traits: traits.declaration,
+      summary: "Start to erase what an earlier removal has dropped, and keep all later data",
+      query: { ...common.query, removal: required(moment) },
+      problems: [...writeProblems, "upgrading"],
+      async handle(exchange, { prefix = "", removal: version }) {
+        const drop = { prefix, version };
+        await checkEarlierRemoval(exchange, drop);
+        await checkFinalized(exchange);
+        const parameters = { ...prefixDetails(prefix), versionstamp: versionstampText(version) };
+        return jobs.start(exchange, {
+          kind: "erasure",
+          parameters,
+          run: async () => ({
+            ...parameters,
+            remnants: await eraser.erase({ ...drop, readableUntil: version }, []),
+          }),
+        });
+      },
+    }),
   ]);
+}
+
+async function checkFinalized({ context: { node }, deadlineMs }: MainExchange): Promise<void> {
+  const upgrade = await node.upgrade.status({ deadlineMs, ignoresStandbys: true });
+  if (upgrade.downgradeProtocol === null) return;
+  const message = "Cannot erase a tenant until the upgrade of the cluster is finalized";
+  throw new RequestError("upgrading", message);
 }
 
 function planObject(

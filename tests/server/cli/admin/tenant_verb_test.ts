@@ -95,6 +95,10 @@ Deno.test("tenant remove --erase exits with 3 while something keeps the tenant's
     match(stderr, /erasure_incomplete/);
     doesNotMatch((await ankylo("history t/a/1 --values")).stdout, /secret/);
     match(await must("history t/b/1 --values"), /old/);
+    await must("put t/a/1 successor");
+    const [, next] = /run: ankylo (tenant erase t\/a\/ \w+)/.exec(stderr) ?? [];
+    match((await ankylo(`${next} --yes`)).stdout, /remains: changeLog/);
+    match(await must("get t/a/1"), /successor/);
     match(await must("tenant remove t/c/ --erase --yes"), /erased from all nodes\n$/);
 
     // The audit log records the key of a refused request.

@@ -186,3 +186,25 @@ Deno.test("a restore has an erased tenant only at an earlier target, and a later
   await cluster.run(3_000);
   deepEqual(await restore(last), { keys: ["t/b/1"], isReadable: false, isStored: false });
 });
+
+Deno.test("the erasure of an earlier removal spares the next tenant of that name", async () => {
+  await using all = await open({ names: ["a"] });
+  const { cluster, served, must, finish, files } = all;
+  await finish("PUT /v1/admin/indexes?prefix=t/*/&fields=mail", { unique: true });
+  await must("PUT /v1/admin/retention?prefix=t/*/", { retention: "90d" });
+  await must("PUT /v1/kv/t/a/1", { mail: "same", value });
+  const { versionstamp: removal } = (await must("DELETE /v1/admin/tenant?prefix=t/a/")).body;
+  await served.grant("next", { "t/a/": "write" });
+  await must("PUT /v1/kv/t/a/1", { mail: "first" }, "next");
+  const { versionstamp } = (await must("PUT /v1/kv/t/a/1", { mail: "same" }, "next")).body;
+  await cluster.run(700_000);
+  const path = "/v1/admin/tenant/erase-removed?prefix=t/a/&removal=";
+  const refused = await served.send("root", { method: "POST", path: path + versionstamp });
+  equal(refused.body.reason, "unknown_removal");
+  ok(files(value).length > 0);
+  deepEqual((await finish(`POST ${path}${removal}`)).remnants, []);
+  deepEqual(files(value), []);
+  match((await must("GET /v1/history/t/a/1", undefined, "next")).text, /same.*first/s);
+  const duplicate = { method: "PUT", path: "/v1/kv/t/a/2", body: { mail: "same" } };
+  equal((await served.send("next", duplicate)).body.code, "not_unique");
+});

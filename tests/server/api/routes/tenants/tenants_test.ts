@@ -180,3 +180,23 @@ Deno.test("a removal beyond the limit on drops changes nothing, and works after 
   await cluster.run(200_000);
   await must("DELETE /v1/admin/tenant?prefix=t/a/");
 });
+
+Deno.test("no sign-up takes the name of an empty tenant between its revocation and its drop", async () => {
+  await using all = await open({ names: ["a"] });
+  const { cluster, served, must } = all;
+  await served.grant("old", { "t/a/": "write" });
+  await served.grant("service", { "t/": "create" });
+  const body = { name: "new", rights: [{ prefix: "t/a/", can: "write" }] };
+  const signUp = { method: "POST", path: "/v1/admin/tokens", body };
+  const { node: { database } } = cluster.member("a");
+  const run = database.run.bind(database);
+  const reasons: string[] = [];
+  database.run = async (command, options) => {
+    reasons.push((await served.start("service", signUp)).body.reason);
+    return await run(command, options);
+  };
+  await must("DELETE /v1/admin/tenant?prefix=t/a/");
+  database.run = run;
+  deepEqual(reasons, ["tenant_exists"]);
+  await must("POST /v1/admin/tokens", body, "service");
+});
