@@ -429,6 +429,8 @@ export class UsageMeter implements Disposable, WriteObserver {
     try {
       const usage = await engine.usageOf({
         ranges: isLimited ? rangesOf(prefix, chargedIndexes(engine.applied.horizons)) : [],
+        // A tenant is not charged for its predecessor. It cannot drop its whole prefix itself.
+        after: hiddenThrough(dropsOf(engine.applied.horizons), userSpace + prefix, versionMax),
         version: replica.versionNow,
         horizons: upkeep.wantedHorizons(),
         preciseFromBytes: preciseRatio * this.#shareOf(prefix),

@@ -44,6 +44,8 @@ export interface RangeUsage {
 export interface UsageRequest {
   /** Of user keys or index entries. */
   readonly ranges: readonly Bounds[];
+  /** Entries up to this version do not count. */
+  readonly after?: number;
   /** Values that expire by this version are not live. */
   readonly version: number;
   /** May be ahead of the applied ones, which an idle tree does not advance. */
@@ -254,7 +256,8 @@ class Tally implements RangeUsage {
   /** Returns false for an entry that nobody can read. */
   add(entry: Entry, sizeBytes: number, { nextVersion, newerCount }: Newer): boolean {
     const { key, version, kind, source, valueStart, valueEnd } = entry;
-    const { horizons } = this.#request;
+    const { horizons, after = -1 } = this.#request;
+    if (version <= after) return false;
     const expiry = expiryOf(key, kind, source, valueStart, valueEnd, this.#expiryFlag);
     const dropVersion = dropsOver(dropsOf(horizons), key)
       .findLast((drop) => drop.version >= version)?.version ?? Infinity;

@@ -5,7 +5,7 @@
  */
 import { deepEqual } from "node:assert/strict";
 import { hash } from "node:crypto";
-import type { ClusterAdmin, MadeToken, RightLevel } from "../../../../server/node/mod.ts";
+import type { ClusterAdmin, MadeToken, Right } from "../../../../server/node/mod.ts";
 
 /**
  * Makes a token whose id is its name, and returns the headers that show it.
@@ -15,7 +15,7 @@ import type { ClusterAdmin, MadeToken, RightLevel } from "../../../../server/nod
 export async function grant(
   cluster: Pick<ClusterAdmin, "run">,
   given: Partial<MadeToken> & Pick<MadeToken, "name">,
-  rights: Readonly<Record<string, RightLevel>>,
+  rights: Readonly<Record<string, Right["can"]>>,
 ): Promise<{ authorization: string }> {
   const { name } = given;
   const secret = `ank_${name}_secret`;

@@ -4,7 +4,7 @@
  * @module
  */
 import { type AppConfig, appConfig } from "../../../../server/requests/context/context.ts";
-import type { RightLevel } from "../../../../server/node/mod.ts";
+import type { Right } from "../../../../server/node/mod.ts";
 import { latin1Decode, silentLogger } from "../../../../storage/env/mod.ts";
 import type { ArchivedCluster } from "../../backup/archive_fixture.ts";
 import { type Application, application } from "../../../support/server/application.ts";
@@ -66,7 +66,7 @@ export class ServedCluster {
   }
 
   /** Makes a token, and waits until every node knows it. */
-  async grant(name: string, rights: Readonly<Record<string, RightLevel>>): Promise<void> {
+  async grant(name: string, rights: Readonly<Record<string, Right["can"]>>): Promise<void> {
     const { cluster } = this;
     await grant(cluster.member(), { name }, rights);
     await cluster.until(() =>

@@ -82,7 +82,9 @@ Deno.test("bytes that nobody can read block no tenant, without VACUUM and on an 
   await ways.deleted(db, []);
   await ways.dropped(db, []);
   await db.cluster.run(roundMs);
-  for (const prefix of tenants) {
+  // The next tenant of a dropped name is not charged for the versions that administrators can still read.
+  equal(await db.probe("t/dropped/"), 200);
+  for (const prefix of tenants.filter((one) => one !== "t/dropped/")) {
     const { body } = await db.send("PUT", `/v1/kv/${prefix}x`, { json: 1 });
     ok(body.live < 2_000 && body.retained > 20_000, JSON.stringify(body));
     match(body.detail, /deleting keys does not help/);
