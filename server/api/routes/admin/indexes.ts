@@ -8,7 +8,6 @@
  */
 import {
   combinationCountMax,
-  countWildcards,
   type DeclaredIndex,
   findIndex,
   type IndexCheckReport,
@@ -31,14 +30,8 @@ import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import { readProblems, route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
 import { checkMachineIndexes } from "../../../requests/context/machine.ts";
-import {
-  boolean,
-  readFields,
-  schemaOf,
-  text,
-  unreadable,
-  type ValuesOf,
-} from "../../../formats/fields.ts";
+import { boolean, readFields, schemaOf, text, type ValuesOf } from "../../../formats/fields.ts";
+import { checkPattern } from "../../../formats/rule_patterns.ts";
 import { keyDetails, keyShown, keyText, prefixDetails } from "../../../formats/keys.ts";
 import { timeoutMsDefault } from "../../../formats/limits.ts";
 import {
@@ -222,14 +215,12 @@ async function readName(
   { prefix, fields }: ValuesOf<typeof nameParameters>,
 ): Promise<IndexName> {
   const literal = { prefix: checkPrefix(prefix), fields: spelledFields(fields ?? "", "fields") };
-  const pattern = parsePattern(literal.prefix);
+  if (!literal.prefix.includes("*")) return literal;
   // An index that an earlier release has stored with a literal * keeps its name.
-  if (pattern === undefined || findIndex(await database.catalog({ deadlineMs }), literal)) {
-    return literal;
-  }
-  if (countWildcards(literal.prefix) > 1) {
-    throw unreadable({ parameter: "prefix" }, "a pattern has only one * segment");
-  }
+  if (findIndex(await database.catalog({ deadlineMs }), literal)) return literal;
+  checkPattern(literal.prefix);
+  const pattern = parsePattern(literal.prefix);
+  if (pattern === undefined) return literal;
   return { prefix: pattern.head, tail: pattern.tail, fields: literal.fields };
 }
 

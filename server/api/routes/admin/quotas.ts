@@ -4,7 +4,7 @@
  * @module
  */
 import { ignore, latin1Bytes, latin1Decode } from "../../../../storage/env/mod.ts";
-import { countWildcards, type Quota, quotaCountMax, ShardError } from "../../../node/mod.ts";
+import { type Quota, quotaCountMax, ShardError } from "../../../node/mod.ts";
 import type { Quotas } from "../../../requests/access/quotas.ts";
 import { parseSize, sizeHint } from "../../../config/values.ts";
 import { RequestError } from "../../../formats/errors.ts";
@@ -21,6 +21,7 @@ import {
   text,
   unreadable,
 } from "../../../formats/fields.ts";
+import { checkPattern } from "../../../formats/rule_patterns.ts";
 import { prefixSelectionQuery } from "../../../formats/parameters.ts";
 import { described, listSchema, objectSchema, prefixProperties } from "../../../formats/schemas.ts";
 import { selectedPrefix } from "./partitions.ts";
@@ -110,7 +111,7 @@ export function quotaRoutes(quotas: Quotas) {
       async handle(exchange, query) {
         const prefix = selectedPrefix(query);
         const { bytes } = readFields(quotaFields, (await exchange.readMessage()).value);
-        const isPattern = checkPattern(exchange, prefix);
+        const isPattern = patternFlagOf(exchange, prefix);
         const quota = { prefix, sizeBytesMax: bytes, isPattern };
         await change(exchange, quota);
         await catchUp(exchange);
@@ -151,10 +152,8 @@ async function catchUp({ context: { cluster, clock } }: MainExchange): Promise<v
 }
 
 /** Returns whether a new quota's prefix is a pattern. @throws {RequestError} if it cannot be one. */
-function checkPattern({ context }: MainExchange, prefix: string): true | undefined {
-  const count = countWildcards(prefix);
-  if (count === 0) return undefined;
-  if (count > 1) throw unreadable({ parameter: "prefix" }, "only one of its segments can be *");
+function patternFlagOf({ context }: MainExchange, prefix: string): true | undefined {
+  if (!checkPattern(prefix)) return undefined;
   if (context.node.protocol() >= 20) return true;
   throw upgrading("set a quota on a pattern");
 }

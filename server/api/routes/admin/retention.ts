@@ -4,7 +4,6 @@
  * @module
  */
 import {
-  countWildcards,
   type RetentionRuleView,
   type RetentionTerm,
   type RetentionView,
@@ -21,6 +20,7 @@ import {
   text,
   unreadable,
 } from "../../../formats/fields.ts";
+import { checkPattern } from "../../../formats/rule_patterns.ts";
 import { packedKey, prefixDetails } from "../../../formats/keys.ts";
 import { ruleRetentionMsMax, ruleVersionCountMax } from "../../../formats/limits.ts";
 import {
@@ -95,11 +95,7 @@ export const retentionRoutes = tagged("Maintenance", [
     async handle(exchange, query) {
       const prefix = checkPrefix(query.prefix);
       const { value } = await exchange.readMessage();
-      const wildcardCount = countWildcards(prefix);
-      if (wildcardCount > 1) {
-        throw unreadable({ parameter: "prefix" }, "a pattern has only one segment that is *");
-      }
-      const rule = { ...readTerm(value), ...wildcardCount > 0 && { isPattern: true as const } };
+      const rule = { ...readTerm(value), ...checkPattern(prefix) && { isPattern: true as const } };
       const command = { kind: "retention", prefix, rule } as const;
       const { version } = await runCommand(exchange, command);
       return exchange.answerObject({ versionstamp: versionstampText(version) });

@@ -200,3 +200,16 @@ Deno.test("no sign-up takes the name of an empty tenant between its revocation a
   deepEqual(reasons, ["tenant_exists"]);
   await must("POST /v1/admin/tokens", body, "service");
 });
+
+Deno.test("no rule takes a mistyped wildcard literally", async () => {
+  await using all = await open({ names: ["a"] });
+  const rules = { "indexes?fields=a&": {}, "quotas?": { bytes: 1 }, "retention?": { versions: 1 } };
+  for (const [route, body] of Object.entries(rules)) {
+    for (const prefix of ["t/*", "*", "t:*", "t:*:user:", "t:*/", "t/*/*/", "t/*/user/*"]) {
+      const path = `/v1/admin/${route}prefix=${prefix}`;
+      const answer = await all.served.send("root", { method: "PUT", path, body });
+      deepEqual([path, answer.status, answer.body.parameter], [path, 400, "prefix"]);
+    }
+    await all.must(`PUT /v1/admin/${route}prefix=t/a*/`, body);
+  }
+});
