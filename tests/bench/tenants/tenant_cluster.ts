@@ -102,6 +102,16 @@ export class TenantCluster implements AsyncDisposable {
     await this.root.json("DELETE", `/v1/kv/${folderOf(tenant)}0`);
   }
 
+  /** Flushes and vacuums the leader, which serves the load. */
+  async vacuum(): Promise<void> {
+    const { root } = this;
+    const { id } = await root.json<{ id: string }>("POST", "/v1/admin/vacuum", { status: 202 });
+    await until("the vacuum", async () => {
+      const { state } = await root.json<{ state: string }>("GET", `/v1/admin/jobs/${id}`);
+      return state === "done";
+    });
+  }
+
   /** Returns the CPU time of all nodes. */
   cpuSeconds(): number {
     return this.#secure.cluster.cpuSeconds();

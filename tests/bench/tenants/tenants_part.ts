@@ -85,24 +85,41 @@ async function measureAdditions({ settings, clustersOf, add }: Run): Promise<voi
   }
 }
 
-/** Puts come last, so that the reads of both clusters find one version of each document. */
-async function measureRates({ settings, clustersOf, add }: Run, ca: string): Promise<void> {
-  const order: (keyof typeof operations)[] = ["gets", "first sorted page", "puts"];
-  for (const operation of order) {
-    for (const scope of ["one tenant", "all tenants"]) {
-      // Round 0 warms up.
-      for (let round = 0; round <= 2 * settings.repetitionCount; round++) {
-        for (const [system, cluster] of clustersOf(round)) {
-          const tenants = scope === "one tenant" ? [cluster.tenants[5]] : cluster.tenants;
-          const load = { operation, tenants, ca, durationMs: settings.loadMs / 3 };
-          const { perSecond, perCpuSecond } = await runTenantLoad(cluster, load);
-          if (round === 0) continue;
-          const name = `${operation} of ${scope}`;
-          add(system, `${name}: rate`, perSecond, "1/s");
-          add(system, `${name}: per CPU-second of the server`, perCpuSecond, "1/s");
-          settings.onStep(`${round}: ${name}, ${system}: ${figure(perSecond)}/s`);
-        }
-      }
+/**
+ * Ten tenants fit into the memtable, which is faster than any table. So reads are measured again after a vacuum has
+ * flushed both clusters. Puts come last, so that reads find one version of each document.
+ */
+async function measureRates(run: Run, ca: string): Promise<void> {
+  const reads = ["gets", "first sorted page"] as const;
+  for (const operation of reads) await measureRate(run, { operation, ca, isSpread: false });
+  await Promise.all(run.clustersOf(0).map(([, cluster]) => cluster.vacuum()));
+  for (const operation of [...reads, "puts"] as const) {
+    for (const isSpread of [false, true]) {
+      await measureRate(run, { operation, ca, isSpread, state: ", flushed" });
+    }
+  }
+}
+
+async function measureRate(
+  { settings, clustersOf, add }: Run,
+  { operation, ca, isSpread, state = "" }: {
+    readonly operation: keyof typeof operations;
+    readonly ca: string;
+    readonly isSpread: boolean;
+    readonly state?: string;
+  },
+): Promise<void> {
+  const name = `${operation} of ${isSpread ? "all tenants" : "one tenant"}${state}`;
+  // The rounds up to 0 warm up.
+  for (let round = -1; round <= 4 * settings.repetitionCount; round++) {
+    for (const [system, cluster] of clustersOf(round)) {
+      const tenants = isSpread ? cluster.tenants : [cluster.tenants[5]];
+      const load = { operation, tenants, ca, durationMs: settings.loadMs / 6 };
+      const { perSecond, perCpuSecond } = await runTenantLoad(cluster, load);
+      if (round <= 0) continue;
+      add(system, `${name}: rate`, perSecond, "1/s");
+      add(system, `${name}: per CPU-second of the server`, perCpuSecond, "1/s");
+      settings.onStep(`${round}: ${name}, ${system}: ${figure(perSecond)}/s`);
     }
   }
 }
