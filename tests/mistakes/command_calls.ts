@@ -155,7 +155,11 @@ const lines: readonly (string | CommandCall)[] = [
   "retention list",
   "retention remove a/ --yes",
   "vacuum --prefix a/",
-  "tenant erase t/acme/ 00000000000000010000 --yes",
+  {
+    line: "tenant erase t/acme/ ffffffff000000000000 --yes",
+    code: "invalid_request",
+    sends: "POST /v1/admin/tenant/erase-removed?prefix=t/acme/&removal=ffffffff000000000000",
+  },
   "tenant remove t/acme/ --yes",
   "quota set a/ 1GiB",
   "quota list",

@@ -21,6 +21,8 @@ const emptyValues: Readonly<Record<string, readonly string[]>> = {
     "get --prefix",
     ...["list", "explain", "export", "analyze", "stats", "conflicts list", "partition list"]
       .flatMap((name) => [`${name} <prefix>`, `${name} --prefix`]),
+    "quota list <prefix>",
+    "quota list --prefix",
     "list --start",
     "explain --start",
     "watch --prefix",
@@ -116,7 +118,7 @@ Deno.test("a call that those nodes refuse sends its request to the mock that its
       if (call.sends === undefined) continue;
       const { exitCode } = await cli(words);
       const requests = sent.splice(0).map(({ method, path }) => `${method} ${path}`);
-      deepEqual([exitCode, requests[0]], [1, call.sends], call.line);
+      deepEqual([call.line, exitCode, requests[0]], [call.line, 1, call.sends]);
     }
   });
 });

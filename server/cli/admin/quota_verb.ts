@@ -40,7 +40,10 @@ export function defineQuota(command: Command, io: CliIo): void {
   const list = command
     .command("list", { isDefault: true })
     .description("list quotas and their usage, or the fullest instances of a pattern")
-    .argument("[prefix]", "a prefix, such as t/acme/, or the pattern of a quota, such as 't/*/'")
+    .argument(
+      "[prefix]",
+      "a prefix, such as t/acme/, or the pattern of a quota, such as 't/*/'; '' for all",
+    )
     .option(
       "--limit <count>",
       "maximum number of rows (default: all quotas, 256 instances)",

@@ -27,7 +27,7 @@ const routeReasons: Reasons = {
   "It needs a failover or a lost cluster, and the parts `failover` and `switchover` time those":
     /^(startRestore|(promote|pause|resume)Standby(To)?|(rehearse|check)Promotion|getSwitchover|runSwitchoverStep|(get|override|dismiss)Fencing|listDivergedWrites|adoptItems)$/,
   "It drops a prefix, which the row of partitions times": /^(get|remove)Tenant$/,
-  "It starts a vacuum, which another row times": /^erase(Removed)?Tenant$|^tenant erase$/,
+  "It starts a vacuum, which another row times": /^erase(Removed)?Tenant$/,
   "The audit log has a bounded size": /^startAuditCheck$/,
 };
 
@@ -44,6 +44,7 @@ const commandReasons: Reasons = {
   "It needs a failover or a lost cluster, and the parts `failover` and `switchover` time those":
     /^((standby|fencing) \w+|switchover|promote-standby|queue adopt)$/,
   "It drops a prefix, which the row of partitions times": /^tenant remove$/,
+  "It runs a vacuum, which another row times": /^tenant erase$/,
   "Every row starts a node": /^(serve|cluster)$/,
   "It reads no stored data": /^(gen \w+|bench|completions|complete|help)$/,
 };
