@@ -39,7 +39,7 @@ Deno.test("an idle standby lists at most every five seconds, and still reacts", 
   withToken(async ({ sites, east, west }) => {
     const accessOf = () => west.insist(({ cluster }) => Promise.resolve(cluster.access));
     await assertFewListings(sites, [west]);
-    equal((await accessOf()).tokens.length, 1);
+    equal((await accessOf()).tokens.size, 1);
     const changes = [
       { step: "revoke", id: token.id, withMade: false },
       { step: "quota", prefix: "q/", sizeBytesMax: 1_000_000 },
@@ -47,7 +47,7 @@ Deno.test("an idle standby lists at most every five seconds, and still reacts", 
     for (const change of changes) {
       await east.insist(({ cluster }, options) => cluster.run({ kind: "access", change }, options));
     }
-    await sites.until(async () => (await accessOf()).tokens.length === 0, 10_000);
+    await sites.until(async () => (await accessOf()).tokens.size === 0, 10_000);
     await sites.until(async () => (await accessOf()).quotas.length === 1, 4_000);
     await sites.clock.sleep(15_000);
     await assertFollow(sites, [east, west], 10_000);
