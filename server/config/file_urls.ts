@@ -22,11 +22,15 @@ export function pathOfTarget(target: string): string | undefined {
   return target.startsWith(targetScheme) ? target.slice(targetScheme.length) : undefined;
 }
 
-/** Returns the URL of a path, which stays relative if the path is. It can stand in a comma-separated list. */
+/**
+ * Returns the URL of a path, which stays relative if the path is. It has only the escapes that a list of URLs needs,
+ * because members of different releases compare the text of `--follow`.
+ */
 export function urlOfPath(path: string, windows = isWindowsHost): string {
-  return (windows ? win32 : posix).isAbsolute(path)
-    ? pathToFileURL(path, { windows }).href.replaceAll(",", "%2C")
-    : `file:${path.replaceAll(/[%?#,]/g, encodeURIComponent)}`;
+  const text = (windows ? win32 : posix).isAbsolute(path)
+    ? decodeURIComponent(pathToFileURL(path, { windows }).href)
+    : `file:${path}`;
+  return text.replaceAll(/[%?#,]/g, encodeURIComponent);
 }
 
 /**
