@@ -18,6 +18,11 @@ import { prefixRange, treeKeyOf, treeRange } from "../../sharding/shard/model/ke
 import type { ShardParts } from "./shard.ts";
 import type { ShardSet } from "./shard_set.ts";
 
+interface Host {
+  readonly clock: Clock;
+  readonly isClosing: () => boolean;
+}
+
 /** A time for pins of short reads to end, and for archives to catch up. */
 const floorMsMax = 5_000;
 const pollMs = 50;
@@ -29,11 +34,11 @@ const claimsPerCommand = 64;
 export async function erase(
   shardSet: Pick<ShardSet, "serving" | "isSettled">,
   erasure: Erasure,
-  clock: Clock,
+  host: Host,
 ): Promise<TraceKind[]> {
   const shards = shardSet.serving;
   const floor = { prefix: treeKeyOf(erasure.prefix), version: erasure.version };
-  await Promise.all(shards.map((shard) => awaitFloor(shard, floor, clock)));
+  await Promise.all(shards.map((shard) => awaitFloor(shard, floor, host)));
   const kinds = new Set<TraceKind>();
   for (const shard of shards) {
     // A replica that is being filled may receive the keys after the search.
@@ -50,11 +55,11 @@ export async function erase(
 async function awaitFloor(
   { engine, replica, upkeep }: ShardParts,
   floor: Drop,
-  clock: Clock,
+  { clock, isClosing }: Host,
 ): Promise<void> {
   const endMs = clock.monotonicMs() + floorMsMax;
   const isRaised = (): boolean => isErased(floor, engine.applied.horizons);
-  while (!isRaised() && clock.monotonicMs() < endMs) {
+  while (!isRaised() && !isClosing() && clock.monotonicMs() < endMs) {
     // After a change of leader, the next one tries.
     if (replica.isLeading) {
       // Each run has a new drop. If pins or a slow archive always hold that back, it erases those of earlier runs.
@@ -64,7 +69,7 @@ async function awaitFloor(
       );
       await upkeep.raiseFloor([...earlier, floor]).catch(ignore(ConsensusError));
     }
-    if (!isRaised()) await clock.sleep(pollMs);
+    if (!isRaised() && !isClosing()) await clock.sleep(pollMs);
   }
 }
 
