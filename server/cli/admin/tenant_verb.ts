@@ -58,7 +58,7 @@ export function defineTenant(command: Command, io: CliIo): void {
     .argument("<versionstamp>", "the versionstamp that tenant remove has printed")
     .option("--key-base64", prefixBase64Help)
     .option("-y, --yes", yesHelp);
-  withServer(erase, ["tenant erase t/acme/ 0006639c0fbcbcb80000"]);
+  withServer(erase, ["tenant erase t/acme/ 0006639c0fbcbcb80000 --yes"]);
   erase.action((prefix: string, removal: string, options: RemoveOptions) =>
     runErase(io, { prefix, removal }, options)
   );

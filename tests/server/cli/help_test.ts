@@ -54,7 +54,7 @@ Deno.test("serve --help and help config list every setting under a heading", asy
 });
 
 Deno.test("a bare command group prints its help, unless it has a default subcommand", async () => {
-  const withoutDefault = ["audit", "gen", "link", "partition", "queue"];
+  const withoutDefault = ["audit", "gen", "link", "partition", "queue", "tenant"];
   await withNode(async (_run, { url }, folder) => {
     const environment = { ANKYLO_URL: url, ANKYLO_DATA_DIR: `${folder}/data` };
     const groups = program.commands.filter(({ commands }) => commands.length > 0);
