@@ -317,9 +317,9 @@ Deno.test("a certificate names the token of a request that has no secret", async
 Deno.test("a certificate follows the rotation, revocation and expiry of a made token", async () => {
   const { ask, cluster, clock, revoked } = pipeline({ tokens });
   const [app, brief] = [{ certifiedName: "app" }, { certifiedName: "brief" }];
-  await grant(cluster, { name: "app", id: "a" }, { "": "read" });
+  await grant(cluster, { name: "app", id: "a", tenant: "a" }, { "": "read" });
   const expiresAtMicros = clock.wallMicros() + 5_000_000;
-  await grant(cluster, { name: "brief", id: "b", expiresAtMicros }, { "": "read" });
+  await grant(cluster, { name: "brief", id: "b", tenant: "b", expiresAtMicros }, { "": "read" });
   deepEqual([await ask({}, app), await ask({}, brief)], ["id=a", "id=b"]);
   clock.advance(6_000);
   deepEqual([await ask({}, brief), revoked], ["unauthorized", ["b revoked"]]);
@@ -328,6 +328,13 @@ Deno.test("a certificate follows the rotation, revocation and expiry of a made t
   equal(await ask({}, app), "id=a");
   await cluster.run({ kind: "access", change: { step: "revoke", id: "a", withMade: false } });
   deepEqual([await ask({}, app), revoked.slice(1)], ["unauthorized", ["a revoked", "a revoked"]]);
+});
+
+Deno.test("a certificate selects no token that a tenant has issued", async () => {
+  const { ask, cluster } = pipeline({ tokens });
+  await grant(cluster, { name: "app", tenant: "neighbor" }, { "": "read" });
+  equal(await ask({}, { certifiedName: "app" }), "unauthorized");
+  equal(await ask({ token: "ank_app_secret" }), "id=app");
 });
 
 Deno.test("a certificate of a made token waits while the node may lack a revocation", async () => {
