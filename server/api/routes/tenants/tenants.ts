@@ -141,6 +141,7 @@ export function tenantRoutes(
       operation: "eraseRemovedTenant",
       traits: traits.declaration,
       summary: "Start to erase what an earlier removal has dropped, and keep all later data",
+      parameters: { removal: "The versionstamp of the removal" },
       query: { ...common.query, removal: required(moment) },
       problems: [...writeProblems, "upgrading"],
       async handle(exchange, { prefix = "", removal: version }) {
