@@ -12,15 +12,15 @@ export const gateSeedCounts = { cluster: 24, switchover: 16 } as const;
 
 /** The percentage of a sweep's simulation time for each simulator. The kinds of dense and plural run divide theirs equally. */
 export const sweepPercentages = {
-  cluster: 35,
+  cluster: 38,
   switchover: 13,
   claims: 5,
-  dense: 16,
+  dense: 14,
   plural: 3,
   workload: 5,
   engine: 4,
   membership: 2,
-  lone: 5,
+  lone: 4,
   links: 4,
   linkClaims: 2,
   tokens: 3,
