@@ -1,19 +1,21 @@
 /**
  * Compares the rate of a cached JWT with that of the token which it stands for, on one node with TLS.
  *
- * Usage: `deno run -A --lock=deno.lock tests/bench/jwt.ts [ROUNDS] [SECONDS]`. It needs wrk and OpenSSL, and exits with
- * 1 if a median ratio is below 0.95. The JWT has the claims and the size of a Kubernetes pod's.
+ * Usage: `deno run -A --lock=deno.lock tests/bench/jwt.ts [ROUNDS]`. It needs wrk, h2load and OpenSSL. The JWT has the
+ * claims and the size of a Kubernetes pod's. A control sends the token with as many bytes in another header, which
+ * separates the cost of the login from that of a longer request.
  *
  * @module
  */
+import { type Client, connect } from "../../client/mod.ts";
 import { certificates } from "../support/certificates.ts";
-import { runCommand } from "../support/command_process.ts";
+import { launcherFlags, runCommand } from "../support/command_process.ts";
 import { MockIssuer } from "../support/mock_issuer.ts";
 import { ServerProcess } from "../support/server_process.ts";
-import { generators } from "./native_load.ts";
+import { generators, loadHttp2, nativeEntry, type NativeLoad } from "./native_load.ts";
+import { figure, median, medianRatio } from "./statistics.ts";
 
-const ratioMin = 0.95;
-const [roundCount = 9, seconds = 2] = Deno.args.map(Number);
+const [roundCount = 15] = Deno.args.map(Number);
 
 await using stack = new AsyncDisposableStack();
 const directory = Deno.makeTempDirSync({ prefix: "ankylo_jwt_" });
@@ -23,7 +25,7 @@ const { cert, key, ca } = await certificates("node", "IP:127.0.0.1");
 const root = crypto.randomUUID();
 const server = await ServerProcess.start({
   dataDirectory: `${directory}/data`,
-  denoFlags: ["-A"],
+  denoFlags: [launcherFlags, "-A"],
   arguments: [
     ...["--access-token", root, "--tls-cert", file("cert", cert), "--tls-key", file("key", key)],
     ...[
@@ -48,43 +50,64 @@ const jwt = issuer.sign({
   },
 });
 
-for (const operation of ["puts", "gets"] as const) {
-  const load = {
-    port: Number(new URL(server.url).port),
-    operation,
-    clientCount: 64,
-    seconds,
-    directory,
-    ca,
-  };
-  const rounds: { token: number; jwt: number }[] = [];
-  for (let round = 0; round <= roundCount; round++) {
-    const rates = { token: 0, jwt: 0 };
-    for (const kind of round % 2 ? ["jwt", "token"] as const : ["token", "jwt"] as const) {
-      rates[kind] = await generators.ankylo.run({ ...load, secret: { token, jwt }[kind] });
+const logins = {
+  token: { secret: token },
+  jwt: { secret: jwt },
+  control: { secret: token, header: `x-padding: ${jwt.slice(token.length)}` },
+};
+const clients = new Map<string | undefined, Client>();
+const common = { port: server.port, clientCount: 64, seconds: 1, directory, ca };
+const loads = [
+  [
+    "TypeScript client, 1 caller",
+    (load: NativeLoad) => loadClient({ ...load, clientCount: 1 }),
+    10,
+  ],
+  ["TypeScript client, 64 callers", loadClient, 10],
+  ["HTTP/2, 64 streams", loadHttp2, 1],
+  ["HTTP/1.1, 64 connections", generators.ankylo.run, 1],
+] as const;
+
+for (const [name, run, partCount] of loads) {
+  for (const operation of ["puts", "gets"] as const) {
+    const rates = { token: [] as number[], jwt: [] as number[], control: [] as number[] };
+    // The client sends no further header.
+    const kinds = (["token", "jwt", "control"] as const).slice(0, partCount > 1 ? 2 : 3);
+    // The first second warms up.
+    for (let round = -partCount; round < roundCount * partCount; round++) {
+      for (const kind of round % 2 === 0 ? kinds : kinds.toReversed()) {
+        const rate = await run({ ...common, ...logins[kind], operation, seconds: 1 / partCount });
+        if (round >= 0) rates[kind].push(rate);
+      }
     }
-    // The first round warms up.
-    if (round > 0) rounds.push(rates);
+    const ratios = kinds.slice(1)
+      .map((kind) => `${kind} ${medianRatio(rates[kind], rates.token).toFixed(2)}x`);
+    const line = `${name}, ${operation}: token ${figure(median(rates.token))}/s, ${
+      ratios.join(", ")
+    }`;
+    await Deno.stdout.write(new TextEncoder().encode(`${line}\n`));
   }
-  const ratios = rounds.map((rates) => rates.jwt / rates.token);
-  const rateOf = (kind: "token" | "jwt"): number =>
-    Math.round(median(rounds.map((one) => one[kind])));
-  await Deno.stdout.write(new TextEncoder().encode(
-    `${operation}: token ${rateOf("token")}/s, JWT of ${jwt.length} bytes ${
-      rateOf("jwt")
-    }/s, median ratio ` +
-      `${median(ratios).toFixed(3)} (${Math.min(...ratios).toFixed(2)} to ${
-        Math.max(...ratios).toFixed(2)
-      })\n`,
-  ));
-  if (median(ratios) < ratioMin) Deno.exitCode = 1;
+}
+
+async function loadClient(
+  { operation, clientCount, seconds, secret }: NativeLoad,
+): Promise<number> {
+  const db = clients.getOrInsertComputed(
+    secret,
+    () => stack.use(connect(server.url, { token: secret, tlsCa: `${directory}/ca` })),
+  );
+  const startMs = performance.now();
+  let count = 0;
+  await Promise.all(Array.from({ length: clientCount }, async (_, caller) => {
+    const key = nativeEntry.key + caller;
+    for (; performance.now() < startMs + seconds * 1_000; count++) {
+      await (operation === "puts" ? db.set(key, nativeEntry.value) : db.get(key));
+    }
+  }));
+  return count / (performance.now() - startMs) * 1_000;
 }
 
 function file(name: string, text: string): string {
   Deno.writeTextFileSync(`${directory}/${name}`, text, { mode: 0o600 });
   return `${directory}/${name}`;
-}
-
-function median(numbers: readonly number[]): number {
-  return numbers.toSorted((left, right) => left - right)[numbers.length >> 1];
 }

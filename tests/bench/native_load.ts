@@ -20,6 +20,8 @@ export interface NativeLoad {
   readonly ca?: string;
   /** The application's token, or its password for Redis. */
   readonly secret?: string;
+  /** A further header of Ankylo's requests. */
+  readonly header?: string;
 }
 
 /** The generator of each system. `run` returns requests per second, and throws if one has failed. */
@@ -36,7 +38,7 @@ const { key, value } = nativeEntry;
 const encoder = new TextEncoder();
 
 async function loadHttp(
-  { port, operation, clientCount, seconds, directory, ca, secret }: NativeLoad,
+  { port, operation, clientCount, seconds, directory, ca, secret, header }: NativeLoad,
 ): Promise<number> {
   const script = `${directory}/native.lua`;
   Deno.writeTextFileSync(
@@ -50,12 +52,29 @@ async function loadHttp(
     `-d${seconds}s`,
     "--timeout=30s",
     ...secret === undefined ? [] : ["-H", `authorization: Bearer ${secret}`],
+    ...header === undefined ? [] : ["-H", header],
     "-s",
     script,
     url,
   ]);
   ok(!/Non-2xx|Socket errors/.test(text), text);
   return numberIn(text, /Requests\/sec: +([\d.]+)/);
+}
+
+/** Like Ankylo's generator, over HTTP/2 with TLS. */
+export async function loadHttp2(
+  { port, operation, clientCount, seconds, directory, secret, header }: NativeLoad,
+): Promise<number> {
+  const body = `${directory}/native.body`;
+  Deno.writeTextFileSync(body, value);
+  const text = await outputOf("h2load", [
+    ...["-c4", `-m${clientCount / 4}`, `-D${seconds}`, "-H", `authorization: Bearer ${secret}`],
+    ...header === undefined ? [] : ["-H", header],
+    ...operation === "puts" ? ["-d", body, "-H", ":method: PUT"] : [],
+    `https://127.0.0.1:${port}/v1/kv/${key}`,
+  ]);
+  ok(/ 0 3xx, 0 4xx, 0 5xx/.test(text), text);
+  return numberIn(text, /([\d.]+) req\/s/);
 }
 
 async function loadGrpc(load: NativeLoad): Promise<number> {
