@@ -22,6 +22,15 @@ export type Edit = readonly [before: string, after: string];
 
 export const knownFailures: readonly KnownFailure[] = [
   {
+    change: "`ankylo tenant remove` deletes",
+    edits: {
+      "tests/server/cli/help_test.ts": [[
+        '"partition", "queue"]',
+        '"partition", "queue", "tenant"]',
+      ]],
+    },
+  },
+  {
     change: "`memory()` supports `where`",
     tests: {
       "tests/client/queries/range_test.ts": [
@@ -697,7 +706,10 @@ export const knownFailures: readonly KnownFailure[] = [
     },
     edits: {
       "tests/client/python_environment.ts": [["env: { PATH:", "env: { PYTHON: python, PATH:"]],
-      "tests/client/python/environment.py": [['"httpx httpcore', '"httptools httpx httpcore']],
+      "tests/client/python/environment.py": [
+        ['"httpx httpcore', '"httptools httpx httpcore'],
+        ['typing_extensions"', 'typing_extensions"  # noqa: E501'],
+      ],
       "tests/client/python/test_http1.py": [
         ["ResponseParser", "ResponseReader"],
         ["def test_damaged_responses", "def former_damaged_responses"],
