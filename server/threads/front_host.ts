@@ -162,6 +162,10 @@ export class FrontHost implements FrontsView {
       return response;
     });
     port.handle("verify_jwt", (asked: [string, boolean]) => jwtVerifier?.verify(...asked));
+    port.handle("refresh_access", async (leftMs: number) => {
+      await cluster.refreshAccess({ deadlineMs: clock.monotonicMs() + leftMs });
+      this.tell({ onlyNews: true });
+    });
     port.handle("loaded", () => front.isLoaded = true);
     port.handle("log", (line: Parameters<Logger["log"]>) => logger.log(...line));
     port.handle("audit", (ended: Parameters<Audit["saw"]>[0]) => server.audit.saw(ended));

@@ -32,6 +32,7 @@ import type { Timer } from "../../../storage/env/mod.ts";
 import type { WorkerContext } from "../context/context.ts";
 import { RequestError } from "../../formats/errors.ts";
 import { type Caller, everybody, stranger } from "./caller.ts";
+import { TokenCatchUp } from "./catch_up.ts";
 import { type CachedLogin, isJwt, JwtCaller, JwtLogins, PendingLoginError } from "./jwt/logins.ts";
 import { refusal } from "./jwt/verifier.ts";
 import { Rights } from "./rights.ts";
@@ -42,6 +43,7 @@ import type { AccessToken } from "../../config/credentials.ts";
 import { electionWaitMs } from "../../node/defaults.ts";
 
 const bearer = /^bearer +(\S+) *$/i;
+const issuedSecret = /^ank_([0-9a-f]{16})_[0-9a-f]{64}$/;
 const headerLengthMax = 8_192;
 /** The header of an issued token is shorter, and that of a JWT longer. */
 const jwtHeaderLengthMin = 128;
@@ -77,6 +79,7 @@ export class Authenticator {
   readonly #byRule = new Map<string, Holder>();
   /** Set if JWTs are accepted. */
   readonly #logins: JwtLogins | undefined;
+  readonly #catchUp: TokenCatchUp;
   /** By digest. */
   #given = new Map<string, Holder>();
   /** The digests of the given tokens that were retired. */
@@ -106,6 +109,7 @@ export class Authenticator {
     this.#context = context;
     this.#onEnded = onEnded;
     this.#logins = context.jwtVerifier && new JwtLogins(context.jwtVerifier, context.clock);
+    this.#catchUp = new TokenCatchUp(context);
     this.uses = new TokenUses(context, () => this.#clearCaches());
     this.renew(context.config.tokens);
     context.cluster.onAccess(() => this.look());
@@ -182,7 +186,7 @@ export class Authenticator {
    * @param nowMs On the monotonic clock.
    * @param tokenName Selects the token if there is no header: a certificate's common name, or a default.
    * @throws {RequestError} `unauthorized` without a known token; `no_leader` while the node cannot tell.
-   * @throws {PendingLoginError} for a JWT that must be verified first.
+   * @throws {PendingLoginError} for a JWT that must be verified first, or a secret that the node may not know yet.
    */
   callerOf(
     authorization: string | null,
@@ -204,13 +208,13 @@ export class Authenticator {
   }
 
   /** Like `callerOf` for a token outside a header, with the waits that it needs. @throws {RequestError} */
-  async logIn(token: string): Promise<Caller> {
+  async logIn(token: string, nowMs = this.#context.clock.monotonicMs()): Promise<Caller> {
     try {
-      return this.callerOf(`Bearer ${token}`);
+      return this.callerOf(`Bearer ${token}`, nowMs);
     } catch (error) {
       if (!(error instanceof PendingLoginError)) throw error;
       await error.verified;
-      return await this.logIn(token);
+      return await this.logIn(token, nowMs);
     }
   }
 
@@ -443,6 +447,8 @@ export class Authenticator {
       return this.#jwtCallerOf(cached, nowMs);
     }
     if (caller === undefined) {
+      const caughtUp = this.#mayBeNew(token, digest) && this.#catchUp.since(nowMs);
+      if (caughtUp) throw new PendingLoginError(caughtUp);
       this.#noteRejection(digest);
       const found = this.#retired.has(digestOf(token))
         ? "the root token was retired when it was removed from the members' token files; " +
@@ -458,6 +464,13 @@ export class Authenticator {
       this.#byHeader.set(caller.header = authorization, caller);
     }
     return caller;
+  }
+
+  /** Tells whether a secret has the form of an issued one, and is not known to have ended. */
+  #mayBeNew(token: string, digest: string): boolean {
+    const id = issuedSecret.exec(token)?.[1];
+    return id !== undefined && this.#tokens.withDigest(digest) === undefined &&
+      this.#access?.endedTokens?.some((ended) => ended.id === id) !== true;
   }
 
   /** Returns the caller of an issued secret, if that is valid. */

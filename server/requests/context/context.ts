@@ -168,6 +168,7 @@ export interface WorkerContext {
       | "leadershipChangedAtMs"
       | "nowMicros"
       | "onAccess"
+      | "refreshAccess"
       | "removal"
       | "resharding"
       | "run"

@@ -140,3 +140,17 @@ Deno.test(
     for (const seed of share.of(numbersTo(30))) await simulateTokens(seed);
   }),
 );
+
+test("a node that has missed a new token never calls it unknown", async (cluster) => {
+  const { members, world: { network } } = cluster;
+  await cluster.create(members[0], "first");
+  const leader = cluster.leader ?? members[0];
+  const follower = members.findLast((member) => member !== leader) ?? members[2];
+  cluster.cutOff(follower);
+  const { body: { token } } = await cluster.create(leader, "new");
+  deepEqual(await cluster.statuses(token), members.map((one) => one === follower ? 503 : 200));
+  network.heal();
+  await cluster.settled();
+  deepEqual(await cluster.statuses(token), [200, 200, 200]);
+  deepEqual(await cluster.statuses(token.slice(0, -32) + "0".repeat(32)), [401, 401, 401]);
+});

@@ -38,14 +38,14 @@ export function isJwt(token: string): boolean {
   return /^e[\w-]+\.[\w-]+\.[\w-]*$/.test(token);
 }
 
-/** Thrown for a JWT that is not in the cache. Authenticate again once `verified` has resolved. */
+/** Thrown for a JWT that is not in the cache, or a secret that may be new. Authenticate again once `verified` has resolved. */
 export class PendingLoginError extends Error {
   override readonly name = "PendingLoginError";
   /** Rejects with a {@linkcode RequestError}. */
   readonly verified: Promise<void>;
 
   constructor(verified: Promise<void>) {
-    super("The JWT is being verified");
+    super("The token is being verified");
     this.verified = verified;
   }
 }
