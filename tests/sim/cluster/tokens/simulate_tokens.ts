@@ -7,8 +7,7 @@
  *  1. A request without a token never gets in.
  *  2. A secret whose end was answered does not come back: not on a node that has refused it, and not on one that
  *     has started since.
- *  3. A secret that was handed out, and whose end nobody has ordered, is not refused by a node that has let it
- *     in, or has started since.
+ *  3. A secret that was handed out, and whose end nobody has ordered, is never refused with 401.
  *  4. In the end all nodes agree with all answers.
  *
  * @module
@@ -194,10 +193,11 @@ async function probe(stage: Stage, member: SimMember): Promise<void> {
   await Promise.all(
     stage.secrets.slice(-8).map(async (secret) => {
       const { state, knowing } = secret;
-      const mustKnow = knowing.has(name) || startedAtMs > secret.sinceMs;
+      const mustKnow = state === "good" || knowing.has(name) || startedAtMs > secret.sinceMs;
       const { status } = await cluster.ask(member, { token: secret.token });
-      tally(stage, `a secret that is ${state} ${status}`);
-      if (state === "in doubt" || state !== secret.state) return;
+      const isInDoubt = state === "in doubt" || state !== secret.state;
+      tally(stage, `a secret that is ${isInDoubt ? "in doubt" : state} ${status}`);
+      if (isInDoubt) return;
       const [right, wrong] = state === "good" ? [200, 401] : [401, 200];
       if (status === right) knowing.add(name);
       ok(status !== wrong || !mustKnow, `${secret.name} is ${state}, and ${name} says ${status}`);
