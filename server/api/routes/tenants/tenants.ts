@@ -8,7 +8,7 @@ import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import { readProblems, route, tagged, writeProblems } from "../../../requests/exchange/route.ts";
 import { traits } from "../../../requests/exchange/route_traits.ts";
 import type { RequestServer } from "../../../requests/pipeline/request_server.ts";
-import { moment, required, text } from "../../../formats/fields.ts";
+import { required, text, textField } from "../../../formats/fields.ts";
 import { keyText, prefixDetails } from "../../../formats/keys.ts";
 import {
   described,
@@ -17,7 +17,7 @@ import {
   prefixProperties,
   versionstamp,
 } from "../../../formats/schemas.ts";
-import { versionstampText } from "../../../formats/times.ts";
+import { parseVersionstamp, versionstampText } from "../../../formats/times.ts";
 import { RequestError } from "../../../formats/errors.ts";
 import type { ClusterHolders } from "../admin/cluster_holders.ts";
 import { jobResponse, type Jobs } from "../admin/jobs.ts";
@@ -142,7 +142,7 @@ export function tenantRoutes(
       traits: traits.declaration,
       summary: "Start to erase what an earlier removal has dropped, and keep all later data",
       parameters: { removal: "The versionstamp of the removal" },
-      query: { ...common.query, removal: required(moment) },
+      query: { ...common.query, removal: required(textField("a versionstamp", parseVersionstamp)) },
       problems: [...writeProblems, "upgrading"],
       async handle(exchange, { prefix = "", removal: version }) {
         const drop = { prefix, version };

@@ -201,6 +201,9 @@ Deno.test("the erasure of an earlier removal spares the next tenant of that name
   const path = "/v1/admin/tenant/erase-removed?prefix=t/a/&removal=";
   const refused = await served.send("root", { method: "POST", path: path + versionstamp });
   equal(refused.body.reason, "unknown_removal");
+  // Nothing is left from before an earlier time, so its erasure would report success.
+  const aged = await served.send("root", { method: "POST", path: `${path}2000-01-01T00:00:00Z` });
+  deepEqual([aged.status, aged.body.parameter], [400, "removal"]);
   ok(files(value).length > 0);
   deepEqual((await finish(`POST ${path}${removal}`)).remnants, []);
   deepEqual(files(value), []);
