@@ -131,7 +131,9 @@ async function serveUnderFaults(stage: Stage, tenancies: readonly Tenancy[]): Pr
 async function switchOver(stage: Stage, tenancies: readonly Tenancy[]): Promise<void> {
   const { sites, primary, standby } = stage;
   await settledTimeline(sites, primary);
-  await sites.clock.sleep(10_000);
+  // The standby measures quotas every 10 s, so it needs that long to notice deletes that it replays late.
+  await sites.until(() => standby.hasReplayed());
+  await sites.clock.sleep(12_000);
   const task = new Pair(sites, primary, standby).switchOver();
   await serve(stage, tenancies, { task, isSettled: false });
   [stage.primary, stage.standby] = [standby, primary];
