@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type * as Sdk from "npm:@aws-sdk/credential-provider-node@3.973.8";
+import type * as Sdk from "npm:@aws-sdk/credential-provider-node@3.973.9";
 import { SystemClock, withTimeLimit } from "../../storage/env/mod.ts";
 import { ArchiveError } from "../node/mod.ts";
 import { addressOf, awsEndpoint } from "./bucket_location.ts";
@@ -125,7 +125,7 @@ function isChainAllowed(): boolean {
 async function loadSdk(): Promise<typeof Sdk> {
   try {
     // The cast defers the download until now.
-    return await import("npm:@aws-sdk/credential-provider-node@3.973.8" as string);
+    return await import("npm:@aws-sdk/credential-provider-node@3.973.9" as string);
   } catch (error) {
     const reason = (error instanceof Error ? error.message : String(error)).split("\n")[0];
     const message =
