@@ -155,7 +155,7 @@ export class ImportFeed {
     if (command.writes.length > 0) await raceWindow("standby import");
     try {
       const result = await leader.runStep(offer, { deadlineMs: clock.monotonicMs() + importMsMax });
-      if (result.outcome === "blocked") return "its versions are ahead of the local clock";
+      if (result.outcome === "blocked") return "a shard cannot apply the import yet";
       if (result.outcome === "committed") return undefined;
       coverageMark("race lost: standby import");
       invariant(

@@ -24,6 +24,7 @@
  *  1. No version is given twice, and each is above all that were given before, under any leader.
  *  2. A version is given under a lease, or after a quorum has confirmed the leader since the request was sent.
  *  3. A change of the leader does not move versions ahead of the time.
+ *  4. The time is at most a window behind a given version, so versions keep pace with it after a jump.
  *
  * Source: the timestamp oracles of Percolator (Peng and Dabek, 2010) and of TiKV's placement driver.
  *
@@ -285,8 +286,12 @@ export class Oracle implements VersionGiver {
     this.#wantedAtMs = this.#config.clock.monotonicMs();
     this.#task.start();
     if (this.#term !== meta.group.term && !this.#takeOver(meta)) return undefined;
-    const base = this.#nextAbove(above);
+    const { time } = this.#config;
+    const nowMicros = time.wallMicros();
+    const base = this.#nextAbove(above, nowMicros);
     if (base + count - 1 > meta.windowEnd()) return undefined;
+    // A standby adopts its primary's versions. If the time stayed behind, nothing would expire until it caught up.
+    if (base - givenWindowMicros > nowMicros) time.reached?.(base - givenWindowMicros);
     this.#last = base + count - 1;
     invariant(Number.isSafeInteger(this.#last), () => `Versions end: ${this.#last}`);
     this.#counts.givenCount++;
@@ -329,8 +334,8 @@ export class Oracle implements VersionGiver {
     return this.#inheritance?.term === term ? this.#inheritance.reserved : undefined;
   }
 
-  #nextAbove(above: number): number {
-    return Math.max(this.#config.time.wallMicros(), this.#last + 1, above + 1);
+  #nextAbove(above: number, nowMicros: number = this.#config.time.wallMicros()): number {
+    return Math.max(nowMicros, this.#last + 1, above + 1);
   }
 
   /** Commits a window with room for a question. Those who wait for one share it. */

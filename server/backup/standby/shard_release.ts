@@ -59,7 +59,8 @@ export class ShardRelease {
   /** Releases all shards. They must have exactly the writes up to `position`. */
   async run(position: number): Promise<Released> {
     if (this.#imports.historyFrom !== undefined) await this.#completeUniqueIndexes(position);
-    const lastOldVersion = await this.#skipOldVersions(position);
+    const lastOldVersion = await this.#chooseLastOldVersion(position);
+    await this.#imports.advanceVersionsPast(lastOldVersion);
     // The versions may have just jumped ahead, which must not count toward the age of the retry scope.
     const now = Math.max(lastOldVersion, this.#imports.versionNow);
     await chooseRetryScope(this.#context, { position, now });
@@ -107,16 +108,12 @@ export class ShardRelease {
     }
   }
 
-  /** Moves this cluster's versions beyond all that the old cluster may have issued, and returns the last of those. */
-  async #skipOldVersions(position: number): Promise<number> {
+  /** Returns the last version that the old cluster may have issued. If that is only a little ahead, waits for it. */
+  async #chooseLastOldVersion(position: number): Promise<number> {
     const { node, store, clock, signal } = this.#context;
     const now = this.#imports.versionNow;
     // The primary is fenced, so no margin for its clock is needed.
-    if (node.replay?.isSwitchover) {
-      const last = Math.max(position + 1, now, this.#versionCeiling);
-      await this.#imports.advanceVersionsPast(last);
-      return last;
-    }
+    if (node.replay?.isSwitchover) return Math.max(position + 1, now, this.#versionCeiling);
     // A forced promotion must work without the archive.
     const archive = withCallTimeout(store, clock);
     const newest = await newestVersion(archive).catch(ignoreArchiveError) ?? 0;
@@ -127,8 +124,7 @@ export class ShardRelease {
     const waited = Math.max(0, now - (node.firstRelease?.startedAt ?? now));
     const last = Math.max(now, firstVersionAfter(newest, now) - 1 - waited);
     // Waiting for a short margin keeps the versions in step with the clock.
-    if (isFarAhead(newest, now)) await this.#imports.advanceVersionsPast(last);
-    else await pause((last - now) / 1_000, { clock, signal });
+    if (!isFarAhead(newest, now)) await pause((last - now) / 1_000, { clock, signal });
     return last;
   }
 

@@ -77,8 +77,9 @@ export class StepImport {
     const span = { from, to: route.reached };
     const catalog = this.#catalogAfter(route, from);
     const abandoned = Math.min(await this.#lastFailover(route), span.to);
-    // A shard accepts only writes below the version of the command that imports them.
-    if (span.to >= imports.versionNow) await imports.advanceVersionsPast(span.to);
+    // A shard accepts only writes below the version of the command that imports them. This node's time proves
+    // nothing about that version, which may come from another node.
+    await imports.advanceVersionsPast(span.to);
     const cut = this.#chooseCut(route, start);
     if (imports.historyFrom !== undefined && cut > from) imports.historyFrom = cut;
     imports.beginStep(span);

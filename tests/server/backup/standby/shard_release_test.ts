@@ -14,10 +14,12 @@ Deno.test("time spent behind the archive's end does not shorten a promotion's ma
   await archive.log([], start, end);
   const scheduler = new Scheduler();
   let abandonedThrough = 0;
+  const advances: number[] = [];
   const imports = {
     versionNow: start + 1,
     catalogs: [emptyCatalog],
-    advanceVersionsPast: () => Promise.reject(new Error("election")),
+    advanceVersionsPast: (version: number) =>
+      advances.push(version) === 1 ? Promise.reject(new Error("election")) : Promise.resolve(),
     beginStep: ({ to }: { to: number }) => abandonedThrough = to,
     release() {},
   };
@@ -34,4 +36,6 @@ Deno.test("time spent behind the archive's end does not shorten a promotion's ma
   imports.versionNow = end + 1;
   await scheduler.until(release.run(start));
   equal(abandonedThrough, end + 1_000_000);
+  // The wait alone does not move the versions of a cluster whose time is behind them.
+  equal(advances[1], abandonedThrough);
 });
