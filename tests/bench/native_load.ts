@@ -20,8 +20,6 @@ export interface NativeLoad {
   readonly ca?: string;
   /** The application's token, or its password for Redis. */
   readonly secret?: string;
-  /** A further header of Ankylo's requests. */
-  readonly header?: string;
 }
 
 /** The generator of each system. `run` returns requests per second, and throws if one has failed. */
@@ -38,7 +36,7 @@ const { key, value } = nativeEntry;
 const encoder = new TextEncoder();
 
 async function loadHttp(
-  { port, operation, clientCount, seconds, directory, ca, secret, header }: NativeLoad,
+  { port, operation, clientCount, seconds, directory, ca, secret }: NativeLoad,
 ): Promise<number> {
   const script = `${directory}/native.lua`;
   Deno.writeTextFileSync(
@@ -52,7 +50,6 @@ async function loadHttp(
     `-d${seconds}s`,
     "--timeout=30s",
     ...secret === undefined ? [] : ["-H", `authorization: Bearer ${secret}`],
-    ...header === undefined ? [] : ["-H", header],
     "-s",
     script,
     url,
@@ -63,13 +60,14 @@ async function loadHttp(
 
 /** Like Ankylo's generator, over HTTP/2 with TLS. */
 export async function loadHttp2(
-  { port, operation, clientCount, seconds, directory, secret, header }: NativeLoad,
+  { port, operation, clientCount, seconds, directory }: NativeLoad,
+  headers: Readonly<Record<string, string>>,
 ): Promise<number> {
   const body = `${directory}/native.body`;
   Deno.writeTextFileSync(body, value);
   const text = await outputOf("h2load", [
-    ...["-c4", `-m${clientCount / 4}`, `-D${seconds}`, "-H", `authorization: Bearer ${secret}`],
-    ...header === undefined ? [] : ["-H", header],
+    ...["-c4", `-m${clientCount / 4}`, `-D${seconds}`],
+    ...Object.entries(headers).flatMap(([name, text]) => ["-H", `${name}: ${text}`]),
     ...operation === "puts" ? ["-d", body, "-H", ":method: PUT"] : [],
     `https://127.0.0.1:${port}/v1/kv/${key}`,
   ]);
@@ -133,7 +131,8 @@ async function loadResp(
   }
 }
 
-async function outputOf(program: string, args: string[]): Promise<string> {
+/** Runs a load generator, and returns its report. */
+export async function outputOf(program: string, args: string[]): Promise<string> {
   const { stdout } = await new Deno.Command(program, { args, stderr: "inherit" }).output();
   return new TextDecoder().decode(stdout);
 }
