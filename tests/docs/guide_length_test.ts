@@ -2,7 +2,7 @@ import { deepEqual, ok } from "node:assert/strict";
 
 const folder = new URL("../../docs/", import.meta.url);
 const guideWordsMax = 2_500;
-const totalWordsMax = 32_000;
+const totalWordsMax = 30_000;
 const advice = "Move thresholds and rare cases to docs/reference";
 
 /** Counts words as `wc -w` does. */
