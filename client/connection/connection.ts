@@ -12,7 +12,13 @@ import type { Call, ConnectOptions } from "../types.ts";
 import { type ConnectionSettings, settingsOf, timeoutMsOf } from "./connection_settings.ts";
 import type { SilenceWatch } from "./liveness.ts";
 import { type Cursor, Nodes } from "./nodes.ts";
-import { type RouteRequest, type StatedRequest, type Timed, traitsOfRoute } from "./request.ts";
+import {
+  createsToken,
+  type RouteRequest,
+  type StatedRequest,
+  type Timed,
+  traitsOfRoute,
+} from "./request.ts";
 import { RequestLanes } from "./request_lanes.ts";
 import { type RequestContext, RetryLoop } from "./retry_loop.ts";
 import { untilLast, untilTimeout } from "./retry_decision.ts";
@@ -164,7 +170,7 @@ export class Connection {
   /** As `call`, for any route of the HTTP API. The route determines which nodes may serve the request. */
   async send<Answer>(request: RouteRequest<Answer>): Promise<Answer> {
     const policy = request.isLast ? untilLast(request.isLast) : untilTimeout;
-    const stated = { ...request, ...traitsOfRoute(request.path) };
+    const stated = { isWrite: createsToken(request), ...request, ...traitsOfRoute(request.path) };
     return await new RetryLoop(this.#context, stated, policy).run();
   }
 }

@@ -29,7 +29,7 @@ export interface RouteRequest<Answer> {
   /** Returns the `Prefer` header of each attempt. */
   readonly prefer?: () => string;
   readonly body?: string | Uint8Array<ArrayBuffer>;
-  /** Gives the request an `Idempotency-Key`, unless it has one. */
+  /** Gives the request an `Idempotency-Key`, unless it has one. The default for the creation of a token. */
   readonly isWrite?: boolean;
   /** Asks this node and no other. */
   readonly url?: string;
@@ -96,7 +96,12 @@ export function traitsOfRoute(path: string): RequestTraits {
   return consistency === "bounded" || consistency === "eventual" ? { kind, consistency } : { kind };
 }
 
+/** Tells whether a request creates a token. Without an `Idempotency-Key`, its retry would get no secret. */
+export function createsToken(request: RouteRequest<unknown>): boolean {
+  return request.path === "/v1/admin/tokens" && methodOf(request) === "POST";
+}
+
 /** Returns the HTTP method of a request. */
-export function methodOf({ method, body }: StatedRequest<unknown>): string {
+export function methodOf({ method, body }: Pick<RouteRequest<unknown>, "method" | "body">): string {
   return method ?? (body ? "POST" : "GET");
 }

@@ -39,6 +39,7 @@ type CreateOptions = ServerVerbOptions & Partial<Record<keyof typeof levels, str
   readonly ttl?: string;
   readonly requestsPerSecond?: number;
   readonly keyBase64?: boolean;
+  readonly idempotencyKey?: string;
 };
 
 interface LimitOptions extends ServerVerbOptions {
@@ -98,6 +99,10 @@ export function defineToken(command: Command, io: CliIo): void {
     )
     .option("--requests-per-second <count>", "rate limit, enforced per node", wholeNumber(1))
     .option("--key-base64", "the prefixes are base64-encoded")
+    .option(
+      "--idempotency-key <text>",
+      "unique request ID: repeat it to get a secret after a lost response",
+    )
     .action((name: string, options: CreateOptions) => runCreate(io, name, options));
 
   verb(
@@ -181,7 +186,9 @@ async function runCreate(io: CliIo, name: string, options: CreateOptions): Promi
     );
   }
   const json = { name, rights, ttl: options.ttl, requestsPerSecond: options.requestsPerSecond };
-  await printSecret(io, await clientOf(io, options).json(route, { method: "POST", json }), options);
+  const headers = { "idempotency-key": options.idempotencyKey ?? crypto.randomUUID() };
+  const request = { method: "POST", json, headers, needsResponse: true } as const;
+  await printSecret(io, await clientOf(io, options).json(route, request), options);
 }
 
 async function runLimit(io: CliIo, named: string, options: LimitOptions): Promise<void> {

@@ -8,6 +8,7 @@
  * | -------------------- | ----------------------------------------------------------------- |
  * | read                 | it has no effect                                                  |
  * | write of data        | it has an `Idempotency-Key`, the user's or a new one              |
+ * | creation of a token  | it has one too, and only the response has the secret              |
  * | order (`/v1/admin/`) | never; nor does the host, as it gets a connection of its own      |
  *
  * The host's `fetch` may send a request again by itself, and then reports the second failure only. So even
@@ -54,6 +55,8 @@ export interface ApiRequest {
   readonly handlesOverload?: boolean;
   /** Set for a POST that only reads. An `Idempotency-Key` would send it through the log. */
   readonly isReadOnly?: boolean;
+  /** Set for a write whose response cannot be looked up later. Once its outcome is in doubt, it outlasts an election. */
+  readonly needsResponse?: boolean;
   /** Ends the request. */
   readonly signal?: AbortSignal;
 }
@@ -83,6 +86,9 @@ const orderPrefix = "/v1/admin/";
 const lostWriteTryCount = 5;
 /** Rounds over the URLs while a switchover pauses writes: about 3 s. */
 const switchoverRoundCount = 25;
+/** How long a request with `needsResponse` is repeated after its first attempt that may have been applied. */
+const doubtMsMax = 10_000;
+const doubtfulCodes: readonly unknown[] = ["outcome_unknown", "deadline_exceeded", "no_leader"];
 const overloadNoticeMs = 30_000;
 
 /** The servers that were silent when last used. Later commands of a shell try them last. */
@@ -281,13 +287,14 @@ export class ServerCalls {
     const headers = { ...json && { "content-type": "application/json" }, ...request.headers };
     const body = json === undefined ? request.body : JSON.stringify(json);
     const mayChange = !isRead(request) && request.isReadOnly !== true;
-    const isOrder = mayChange && path.startsWith(orderPrefix);
+    const isOrder = mayChange && path.startsWith(orderPrefix) && request.needsResponse !== true;
     const isWrite = mayChange && !isOrder;
     if (this.#silence !== undefined) throw this.#silence;
     let answered: Problem | undefined;
     let isLost = false;
     let roundCountMax = 1;
     let silentCount = 0;
+    let doubtEndsAtMs: number | undefined;
     const isLast = (failure: AnkyloError, tryCount: number) => {
       const { problem } = failure;
       answered = problem ?? answered;
@@ -298,6 +305,13 @@ export class ServerCalls {
         ? problem?.code === "read_only"
         : problem?.header === "Prefer";
       if (mayFindPrimary) roundCountMax = switchoverRoundCount;
+      const isDoubtful = problem === undefined
+        ? !(failure instanceof NotSentError)
+        : doubtfulCodes.includes(problem.code) || problem.status === 502;
+      if (request.needsResponse && isDoubtful) doubtEndsAtMs ??= performance.now() + doubtMsMax;
+      if (performance.now() < (doubtEndsAtMs ?? 0) && Number(problem?.status ?? 500) >= 500) {
+        return false;
+      }
       if (problem !== undefined) {
         return problem.status !== unavailableStatus || roundCount >= roundCountMax;
       }

@@ -60,7 +60,25 @@ export type AccessChange =
     /** The id of the token that asks, if that was made at run time. */
     readonly by?: string;
   }
-  | { readonly step: "revoke"; readonly id: string; readonly withMade: boolean }
+  /**
+   * Adds a secret for a retry of a token's creation. It replaces none, because the attempt whose response the client
+   * has need not be the last to commit. From protocol 20.
+   */
+  | {
+    readonly step: "reissue";
+    readonly id: string;
+    readonly request: string;
+    readonly digest: string;
+    /** As for a rotation. */
+    readonly by?: string;
+  }
+  | {
+    readonly step: "revoke";
+    readonly id: string;
+    readonly withMade: boolean;
+    /** If given, the token stays unless this is its latest secret. From protocol 20. */
+    readonly digest?: string;
+  }
   /** Without a rate it removes the limit. From protocol 20. */
   | {
     readonly step: "limit";
@@ -105,6 +123,9 @@ export function tokenCountMax(protocol = 0): number {
 }
 
 const endedCountMax = 200;
+/** The lifetime of other idempotency records. */
+const reissueMicrosMax = 600_000_000;
+const reissueCountMax = 16;
 /** Tenants issue no tokens beyond this part of the cluster's limits, so they cannot block a sign-up or an operator. */
 const tenantsRatioMax = 0.8;
 
@@ -123,7 +144,7 @@ export function isNamingKey(value: unknown): value is string {
 
 /** Tells whether a change makes or ends a secret. */
 export function isOfSecrets({ step }: AccessChange): boolean {
-  return step === "create" || step === "rotate" || step === "revoke";
+  return step === "create" || step === "reissue" || step === "rotate" || step === "revoke";
 }
 
 /**
@@ -235,6 +256,9 @@ function changedTokens(
     }, tokens);
   }
   if (change.step === "revoke") {
+    if (change.digest !== undefined && tokens.get(change.id)?.digest !== change.digest) {
+      return tokens;
+    }
     const descendants = change.withMade ? tokens.descendantsOf(change.id) : [];
     return tokens.without([change.id, ...descendants.map(({ id }) => id)]);
   }
@@ -242,6 +266,7 @@ function changedTokens(
   if (known === undefined) return { code: "unknown_token", reason: "There is no such token" };
   if (change.step === "rotate" && known.digest === change.digest) return tokens;
   if (change.by !== undefined && !tokens.get(change.by)) return makerGone;
+  if (change.step === "reissue") return withReissue(tokens, known, { ...change, atMicros });
   if (change.step === "limit") {
     // The previous change may come from a cluster whose clock is ahead.
     const limitedAtMicros = Math.max(atMicros, (known.limitedAtMicros ?? 0) + 1);
@@ -253,14 +278,34 @@ function changedTokens(
   const { expiresAtMicros } = change;
   const oldEndMicros = expiresAtMicros === undefined ? Infinity : known.expiresAtMicros ?? Infinity;
   const untilMicros = Math.min(atMicros + change.keepOldMicros, oldEndMicros);
-  const old = { digest: known.digest, untilMicros };
+  const { otherDigests, request: _, ...kept } = known;
+  const old = { digest: known.digest, ...otherDigests && { otherDigests }, untilMicros };
   const rotated = {
-    ...known,
+    ...kept,
     ...expiresAtMicros !== undefined && { expiresAtMicros, renewedAtMicros: atMicros },
     digest: change.digest,
     old: change.keepOldMicros > 0 ? old : undefined,
   };
   return tokens.with(rotated);
+}
+
+function withReissue(
+  tokens: TokenTable,
+  known: MadeToken,
+  { request, digest, atMicros }: Extract<AccessChange, { step: "reissue" }> & {
+    readonly atMicros: number;
+  },
+): TokenTable | AccessRefusal {
+  const otherDigests = [known.digest, ...known.otherDigests ?? []];
+  if (otherDigests.includes(digest)) return tokens;
+  const { id, name, claimedPrefix, createdAtMicros, usedAtMicros } = known;
+  const isInUse = usedAtMicros !== undefined || tokens.descendantsOf(id).length > 0 ||
+    (claimedPrefix !== undefined && tokens.under(claimedPrefix).length > 1);
+  if (
+    known.request !== request || isInUse || atMicros > createdAtMicros + reissueMicrosMax ||
+    otherDigests.length > reissueCountMax
+  ) return claimedPrefix === undefined ? nameTaken(name) : tenantTaken;
+  return tokens.with({ ...known, digest, otherDigests });
 }
 
 /** Gives a token a rate limit, which also binds its descendants within its tenant. A later limit stays. */
@@ -283,6 +328,12 @@ const makerGone: AccessRefusal = {
   reason: "The requesting token was revoked, or has expired",
 };
 
+const tenantTaken: AccessRefusal = { code: "tenant_exists", reason: "The tenant has a token" };
+
+function nameTaken(name: string): AccessRefusal {
+  return { code: "name_taken", reason: `A token named ${name} already exists` };
+}
+
 function withToken(
   tokens: TokenTable,
   token: MadeToken,
@@ -292,11 +343,9 @@ function withToken(
   if (tokens.get(id)) return tokens;
   if (makers.length > 1 && !tokens.get(makers[0])) return makerGone;
   if (token.claimedPrefix !== undefined && tokens.under(token.claimedPrefix).length > 0) {
-    return { code: "tenant_exists", reason: "The tenant has a token" };
+    return tenantTaken;
   }
-  if (tokens.named(name)) {
-    return { code: "name_taken", reason: `A token named ${name} already exists` };
-  }
+  if (tokens.named(name)) return nameTaken(name);
   const refusal = limitRefusal(tokens, token, protocol);
   if (refusal !== undefined) return refusal;
   const maker = tenant === id ? undefined : tokens.get(makers[0]);

@@ -24,8 +24,12 @@ export interface MadeToken {
   readonly rights: readonly Right[];
   /** SHA-256 of the whole token, in hex. */
   readonly digest: string;
+  /** The secrets that earlier attempts of its creation got. Any of them may have reached the client. From protocol 20. */
+  readonly otherDigests?: readonly string[];
   /** The token before the last rotation. */
-  readonly old?: { readonly digest: string; readonly untilMicros: number };
+  readonly old?: Pick<MadeToken, "digest" | "otherDigests"> & { readonly untilMicros: number };
+  /** Identifies the request that created it, if that had an `Idempotency-Key`. A rotation removes it. From protocol 20. */
+  readonly request?: string;
   /** The ids of its maker, of the maker of that, and so on. The last one is from flag or file. */
   readonly makers: readonly string[];
   /** The id of the token whose shares it uses: its own, unless a tenant has made it. */
@@ -71,12 +75,14 @@ export function ratesOf(token: MadeToken): NonNullable<MadeToken["makerRates"]> 
   return requestsPerSecond === undefined ? makerRates : [[id, requestsPerSecond], ...makerRates];
 }
 
-/** Returns the digests of a token's current and previous secret, each with its end or `Infinity`. */
+/** Returns the digests of a token's current and previous secrets, each with its end or `Infinity`. */
 export function secretEndsOf(
-  { digest, old, expiresAtMicros = Infinity }: MadeToken,
+  { digest, otherDigests = [], old, expiresAtMicros = Infinity }: MadeToken,
 ): (readonly [digest: string, endsAtMicros: number])[] {
-  const current = [digest, expiresAtMicros] as const;
-  return old ? [current, [old.digest, Math.min(old.untilMicros, expiresAtMicros)]] : [current];
+  const current = [digest, ...otherDigests].map((one) => [one, expiresAtMicros] as const);
+  if (old === undefined) return current;
+  const endsAtMicros = Math.min(old.untilMicros, expiresAtMicros);
+  return current.concat([old.digest, ...old.otherDigests ?? []].map((one) => [one, endsAtMicros]));
 }
 
 /**

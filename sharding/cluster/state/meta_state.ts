@@ -611,7 +611,7 @@ function isRefusedAfterSwitchover(command: MetaCommand, state: MetaState): boole
   // A failover does not wait for a split, which must be able to end.
   if (isFenced && command.kind === "shards") return state.shards?.job === undefined;
   if (command.kind === "access") {
-    return ["create", "rotate", "limit", "quota"].includes(command.change.step);
+    return ["create", "reissue", "rotate", "limit", "quota"].includes(command.change.step);
   }
   if (command.kind === "archive") return isFenced || state.switchover?.phase === "done";
   return command.kind === "shards" || command.kind === "set" ||

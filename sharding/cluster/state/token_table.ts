@@ -32,7 +32,7 @@ interface Entry {
 const keysOf = {
   id: ({ id }) => [id],
   name: ({ name }) => [name],
-  digest: ({ digest, old }) => old === undefined ? [digest] : [digest, old.digest],
+  digest: (token) => secretEndsOf(token).map(([digest]) => digest),
   prefix: ({ rights }) => rights.map(({ prefix }) => prefix),
   maker: ({ makers }) => makers,
   tenant: ({ id, tenant }) => tenant === id ? [] : [tenant],

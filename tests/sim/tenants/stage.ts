@@ -49,10 +49,14 @@ export class Stage {
   }
 
   /** Repeats a request at random nodes of the primary until it has a definite result. */
-  async send(token: string, line: string, body?: object): Promise<Json> {
+  async send(token: string, line: string, body?: object, idempotencyKey?: string): Promise<Json> {
     const { clock, random } = this.sites;
     const [method, path] = line.split(" ");
-    const headers = { "authorization": `Bearer ${token}`, "content-type": "application/json" };
+    const headers = {
+      "authorization": `Bearer ${token}`,
+      "content-type": "application/json",
+      ...idempotencyKey !== undefined && { "idempotency-key": idempotencyKey },
+    };
     let last: Json;
     for (const endMs = clock.monotonicMs() + timeoutMs; clock.monotonicMs() < endMs;) {
       const url = drawOne(random, urlsOf(this.primary)) + path;

@@ -69,17 +69,18 @@ export class Tenancy {
   async #admit(): Promise<void> {
     const { sites: { random }, note } = this.#stage;
     const isSignUp = random.below(3) > 0;
-    const { token, name, ...problem } = await this.#issue(
-      isSignUp ? this.#serviceToken : rootToken,
-    );
-    if (token !== undefined) {
-      note(isSignUp ? "sign-up" : "token from the operator");
-      if (this.#wasUsed) note("reused name");
-      return await this.#welcome(token, name);
+    const issuer = isSignUp ? this.#serviceToken : rootToken;
+    const results = [await this.#issue(issuer)];
+    // The client has one of the responses, and the attempts may have arrived in any order.
+    while (random.below(4) === 0 && results.length < 3) {
+      results.push(await this.#issue(issuer, results[0].name));
+      note("repeated creation of a token");
     }
-    ok(/^(tenant_exists|name_taken)$/.test(problem.reason), JSON.stringify(problem));
-    note("lost secret");
-    await this.#remove();
+    const { token, name } = drawOne(random, results);
+    ok(token !== undefined && results.every((one) => one.token), JSON.stringify(results));
+    note(isSignUp ? "sign-up" : "token from the operator");
+    if (this.#wasUsed) note("reused name");
+    await this.#welcome(token, name);
   }
 
   async #welcome(token: string, name: string): Promise<void> {
@@ -94,10 +95,13 @@ export class Tenancy {
     this.#mayBeFull = false;
   }
 
-  async #issue(issuer: string): Promise<{ name: string; token?: string; reason: string }> {
-    const name = `${this.#name}_${++this.#tokenCount}`;
+  /** @param name Also the idempotency key. */
+  async #issue(
+    issuer: string,
+    name = `${this.#name}_${++this.#tokenCount}`,
+  ): Promise<{ name: string; token?: string; reason: string }> {
     const body = { name, rights: [{ prefix: this.#prefix, can: "write" }] };
-    return { ...await this.#stage.send(issuer, "POST /v1/admin/tokens", body), name };
+    return { ...await this.#stage.send(issuer, "POST /v1/admin/tokens", body, name), name };
   }
 
   async #remove(): Promise<void> {

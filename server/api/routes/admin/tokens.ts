@@ -50,6 +50,7 @@ import { encodedBytes, plainBytes, prefixDetails } from "../../../formats/keys.t
 import * as schemas from "../../../formats/schemas.ts";
 import { timeText } from "../../../formats/times.ts";
 import { timeOrNull } from "../../archive_tasks/archive_tasks.ts";
+import { identityOf } from "../keys/commands.ts";
 import { claimOf, confirmClaim, signUpPrefixOf, tenantExists } from "./sign_up.ts";
 import { candidatesOf, pageFields, pageLengthMax, pageOf } from "./token_pages.ts";
 import type { TypeOf } from "../../../formats/schema_types.ts";
@@ -234,6 +235,7 @@ export function tokenRoutes(authenticator: Authenticator) {
       // It reads the drops.
       traits: traits.dataAdmin,
       summary: "Create a token; the secret is returned only once",
+      headers: ["Idempotency-Key"],
       body: { title: "TokenOrder", ...schemaOf(createFields) },
       answer: secretSchema,
       problems: [...problems, "upgrading"],
@@ -245,7 +247,7 @@ export function tokenRoutes(authenticator: Authenticator) {
             "--access-token-file, so everybody could be locked out";
           throw new RequestError("refused", message, { reason: "no_root_token" });
         }
-        return await create(exchange, (await exchange.readMessage()).value, authenticator);
+        return await create(exchange, await exchange.readMessage(), authenticator);
       },
     }),
     route({
@@ -354,11 +356,13 @@ export function tokenRoutes(authenticator: Authenticator) {
 
 async function create(
   exchange: MainExchange<TypeOf<typeof secretSchema>>,
-  body: unknown,
+  { value, bytes }: { readonly value: unknown; readonly bytes: Uint8Array },
   authenticator: Authenticator,
 ): Promise<Response> {
-  const { caller, context: { cluster } } = exchange;
-  const { name, ttl: ttlMs, ...asked } = readFields(createFields, body);
+  const { caller, context: { cluster, node } } = exchange;
+  const { name, ttl: ttlMs, ...asked } = readFields(createFields, value);
+  const identity = identityOf(exchange, () => ({ scope: [path], content: [], body: bytes }));
+  const isRecorded = identity !== undefined && node.protocol() >= 20;
   if (asked.rights.length === 0) throw unreadable({ field: "rights" }, "it is empty");
   const rights = asked.rights.map((right, place) => readRight(right, `rights[${place}]`));
   // The tokens of a sign-up escape the limits of their issuer.
@@ -386,6 +390,7 @@ async function create(
     makers: [caller.id, ...earlier],
     tenant: caller.rights.isAll || claim ? id : caller.tenant,
     createdAtMicros,
+    ...isRecorded && { request: identity.id.toHex() + identity.fingerprint.toHex() },
     ...bounds,
     expiresAtMicros: ttlMs === undefined ? undefined : createdAtMicros + ttlMs * 1_000,
     requestsPerSecond: asked.requestsPerSecond ??
@@ -395,15 +400,44 @@ async function create(
     checkLifetime(caller, token);
     checkRate(caller, token);
   }
-  await run(exchange, { step: "create", token });
+  try {
+    await run(exchange, { step: "create", token });
+  } catch (error) {
+    if (!(error instanceof RequestError) || !isRecorded) throw error;
+    return await reissue(exchange, { token, refusal: error }, authenticator);
+  }
   try {
     if (claim !== undefined) await confirmClaim(exchange, claim);
   } catch (error) {
-    // Nobody has the secret, so a token that stays only keeps the name taken.
-    await run(exchange, { step: "revoke", id, withMade: false });
+    // Unless a retry has got a secret, a token that stays only keeps the name taken.
+    await run(exchange, { step: "revoke", id, withMade: false, digest });
     throw error;
   }
   return answerSecret(exchange, token, secret);
+}
+
+/**
+ * Responds with another secret of the token that an earlier attempt of the request has created.
+ *
+ * @throws {RequestError} The refusal, if there is no such token or it is in use.
+ */
+async function reissue(
+  exchange: MainExchange<TypeOf<typeof secretSchema>>,
+  { token: { name, request }, refusal }: {
+    readonly token: MadeToken;
+    readonly refusal: RequestError;
+  },
+  { uses }: Authenticator,
+): Promise<Response> {
+  if (refusal.code !== "refused" || request === undefined) throw refusal;
+  const earlier = (await tokensOf(exchange)).named(name);
+  if (earlier?.request !== request || uses.lastOf(earlier) !== undefined) throw refusal;
+  const { id, claimedPrefix, historyFrom = 0 } = earlier;
+  // The earlier attempt may have ended before this check.
+  if (claimedPrefix !== undefined) await confirmClaim(exchange, { claimedPrefix, historyFrom });
+  const { secret, digest } = newSecret(id);
+  await run(exchange, { step: "reissue", id, request, digest, by: exchange.caller.made?.id });
+  return answerSecret(exchange, earlier, secret);
 }
 
 /** Changes the rate limit of the token in the path, and returns the changed token. */
@@ -599,9 +633,13 @@ async function run({ context, deadlineMs }: MainExchange, change: AccessChange):
     case "tokens_reserved":
       throw new RequestError("invalid_request", message, { reason });
     case "unknown_token":
-      throw new RequestError("not_found", message);
+      if (change.step !== "reissue") throw new RequestError("not_found", message);
+      throw new RequestError(
+        "outcome_unknown",
+        "An earlier attempt has withdrawn its token; retry",
+      );
     case "tenant_exists":
-      throw tenantExists(change.step === "create" ? change.token.claimedPrefix ?? "" : "");
+      throw tenantExists(claimedPrefixOf(context.cluster.access.tokens, change) ?? "");
     case "unknown_maker":
       throw tokenEnded();
     case "upgrading":
@@ -609,6 +647,11 @@ async function run({ context, deadlineMs }: MainExchange, change: AccessChange):
     default:
       throw new RequestError(reason === "changing" ? reason : "refused", message, { reason });
   }
+}
+
+function claimedPrefixOf(tokens: TokenTable, change: AccessChange): string | undefined {
+  if (change.step === "reissue") return tokens.get(change.id)?.claimedPrefix;
+  return change.step === "create" ? change.token.claimedPrefix : undefined;
 }
 
 function newSecret(id: string): { secret: string; digest: string } {

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { Connection } from "../../../../client/mod.ts";
 import { cli, withNode } from "../harness.ts";
 
 Deno.test("token limit sets and removes a rate limit, and both are audited", async () => {
@@ -90,4 +91,50 @@ Deno.test("token revoke finds an expired token, but prefers a valid one of the s
     equal((await cli(["token", "revoke", named, "--url", url])).stdout, `revoked ${id}\n`);
   }
   match((await cli(["token", "rotate", "mail", "--url", url])).stderr, /^ankylo: not_found: /);
+});
+
+Deno.test("the CLI and the client get a secret although the responses to a sign-up are lost", async () => {
+  await withNode(async (run, { url }) => {
+    const created = await run(["token", "create", "signup", "--create", "t/", "--token", "root"]);
+    const token = created.stdout.trim();
+    let losses: ((response: Response) => Response)[] = [];
+    const options = { hostname: "127.0.0.1", port: 0, onListen() {} };
+    await using proxy = Deno.serve(options, async (request) => {
+      const { method, headers } = request;
+      const body = method === "POST" ? await request.bytes() : undefined;
+      const response = await fetch(url + new URL(request.url).pathname, { method, headers, body });
+      const lose = method === "POST" && response.ok ? losses.shift() : undefined;
+      if (lose === undefined) return response;
+      await response.bytes();
+      return lose(response);
+    });
+    const proxyUrl = `http://127.0.0.1:${proxy.addr.port}`;
+    const signUps = {
+      async cli(): Promise<string> {
+        const line = `token create cli --write t/cli/ --url ${proxyUrl} --token ${token}`;
+        return (await cli(line.split(" "))).stdout.trim();
+      },
+      async client(): Promise<string> {
+        const connection = new Connection([proxyUrl], { token });
+        const rights = [{ prefix: "t/client/", can: "write" }];
+        const body = JSON.stringify({ name: "client", rights });
+        const request = { path: "/v1/admin/tokens", body, options: {} };
+        const sent = connection.send<{ token: string }>(request);
+        return (await sent.finally(() => connection.closing.abort())).token;
+      },
+    };
+    for (const [name, signUp] of Object.entries(signUps)) {
+      const problem = (status: number, code: string) => ({ headers }: Response): Response => {
+        const session = { "ankylo-session": headers.get("ankylo-session") ?? "" };
+        return Response.json({ status, code }, { status, headers: session });
+      };
+      losses = [
+        problem(504, "outcome_unknown"),
+        () => new Response(null, { status: 502 }),
+        problem(503, "no_leader"),
+      ];
+      const put = await run(["put", `t/${name}/a`, "1", "--token", await signUp()]);
+      deepEqual([name, put.exitCode, losses], [name, 0, []]);
+    }
+  }, { accessToken: "root" });
 });

@@ -52,7 +52,6 @@ Deno.test("a sign-up issues a token only within one segment that has no keys and
     deepEqual(outcomeOf(await service.tryIssue("x", { [prefix]: "read" })), exists);
   }
   const tenant = await service.issue("acme", { "t/acme/a/": "write", "t/acme/b/": "read" });
-  // This is also the outcome of a retry after a lost response.
   for (const name of ["acme", "x"]) {
     deepEqual(outcomeOf(await service.tryIssue(name, acme)), exists);
   }
