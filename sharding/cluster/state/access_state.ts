@@ -47,7 +47,12 @@ export interface AccessState {
 
 /** A change of the state. */
 export type AccessChange =
-  | { readonly step: "create"; readonly token: MadeToken }
+  | {
+    readonly step: "create";
+    readonly token: MadeToken;
+    /** Set for the token that holds a tenant's name during its removal. It may exceed the limits. From protocol 20. */
+    readonly isReservation?: true;
+  }
   | {
     readonly step: "rotate";
     readonly id: string;
@@ -123,6 +128,8 @@ export function tokenCountMax(protocol = 0): number {
 }
 
 const endedCountMax = 200;
+/** How far reservations may exceed the limit on tokens. Only removals that have failed leave theirs. */
+const reservationCountMax = 1_000;
 /** The lifetime of other idempotency records. */
 const reissueMicrosMax = 600_000_000;
 const reissueCountMax = 16;
@@ -247,7 +254,7 @@ function changedTokens(
   change: Exclude<AccessChange, { step: "quota" | "seal" }>,
   { atMicros, protocol }: { readonly atMicros: number; readonly protocol: number },
 ): TokenTable | AccessRefusal {
-  if (change.step === "create") return withToken(tokens, change.token, protocol);
+  if (change.step === "create") return withToken(tokens, change, protocol);
   if (change.step === "use") {
     return change.ids.reduce((table, id) => {
       const token = table.get(id);
@@ -336,7 +343,7 @@ function nameTaken(name: string): AccessRefusal {
 
 function withToken(
   tokens: TokenTable,
-  token: MadeToken,
+  { token, isReservation }: Extract<AccessChange, { step: "create" }>,
   protocol: number,
 ): TokenTable | AccessRefusal {
   const { id, name, makers, tenant } = token;
@@ -346,7 +353,8 @@ function withToken(
     return tenantTaken;
   }
   if (tokens.named(name)) return nameTaken(name);
-  const refusal = limitRefusal(tokens, token, protocol);
+  const isExempt = isReservation && tokens.size < tokenCountMax(protocol) + reservationCountMax;
+  const refusal = isExempt ? undefined : limitRefusal(tokens, token, protocol);
   if (refusal !== undefined) return refusal;
   const maker = tenant === id ? undefined : tokens.get(makers[0]);
   const makerRates = maker === undefined ? [] : ratesOf(maker);

@@ -25,6 +25,8 @@ import type { RemovalPlan, TenantRule } from "./removal_plan.ts";
 
 /** The result of a removal. */
 export interface Removal {
+  /** The revoked tokens. A sign-up may have added one since the plan. */
+  readonly tokens: readonly MadeToken[];
   /** The version of the drop. */
   readonly version: number;
   readonly leaseCount: number;
@@ -54,9 +56,13 @@ export class TenantRemover {
   }
 
   /** @throws {RequestError} @throws {ShardError} */
-  async remove(exchange: MainExchange, { prefix, tokens, rules }: RemovalPlan): Promise<Removal> {
+  async remove(exchange: MainExchange, plan: RemovalPlan): Promise<Removal> {
+    const { prefix, rules } = plan;
+    const reservation = await reserveName(exchange, prefix);
+    const current = exchange.context.cluster.access.tokens.within(prefix);
+    const byId = new Map([...plan.tokens, ...current].map((token) => [token.id, token]));
+    const tokens = byId.values().filter(({ id }) => id !== reservation).toArray();
     const ids = new Set(tokens.map(({ id }) => id));
-    const release = tokens.length > 0 ? await reserveName(exchange, prefix) : undefined;
     for (const { id, makers } of tokens) {
       if (makers.some((maker) => ids.has(maker))) continue;
       await changeAccess(exchange, { step: "revoke", id, withMade: true });
@@ -65,8 +71,10 @@ export class TenantRemover {
     for (const rule of rules) await removeRule(exchange, rule);
     const declaration = { action: "drop", prefix } as const;
     const version = await run(exchange, { kind: "declare", declaration });
-    await release?.();
-    return { version, leaseCount: await revokeLeases(exchange, ids), missingNodes };
+    if (reservation !== undefined) {
+      await changeAccess(exchange, { step: "revoke", id: reservation, withMade: false });
+    }
+    return { tokens, version, leaseCount: await revokeLeases(exchange, ids), missingNodes };
   }
 
   /** Waits for the writes that began with a token that has since ended. Returns the members that did not respond. */
@@ -100,13 +108,14 @@ export class TenantRemover {
 }
 
 /**
- * Issues a token without a secret, so that no sign-up takes the name between the revocation and the drop. After a
- * failure, the next removal revokes it like any other.
+ * Issues a token without a secret, so that no sign-up takes the name before the drop. After a failure, the next
+ * removal revokes it like any other.
  *
- * @returns A function that revokes it.
+ * @returns Its ID, once this node has all earlier tokens; undefined if the cluster can have no sign-up service.
  */
-async function reserveName(exchange: MainExchange, prefix: string): Promise<() => Promise<void>> {
-  const { context: { cluster }, caller, deadlineMs } = exchange;
+async function reserveName(exchange: MainExchange, prefix: string): Promise<string | undefined> {
+  const { context: { cluster, node }, caller, deadlineMs } = exchange;
+  if (!cluster.access.isClosed || node.protocol() < 20) return undefined;
   const id = randomBytes(8).toString("hex");
   const token: MadeToken = {
     id,
@@ -117,9 +126,9 @@ async function reserveName(exchange: MainExchange, prefix: string): Promise<() =
     tenant: id,
     createdAtMicros: Math.floor(cluster.nowMicros()),
   };
-  // A refusal at the limit on tokens must not prevent the removal that frees some.
-  await cluster.run({ kind: "access", change: { step: "create", token } }, { deadlineMs });
-  return () => changeAccess(exchange, { step: "revoke", id, withMade: false });
+  await changeAccess(exchange, { step: "create", token, isReservation: true });
+  await cluster.refreshAccess({ deadlineMs });
+  return id;
 }
 
 async function removeRule(

@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { accessLimits } from "../../../../../server/node/mod.ts";
 import { removalCountMax } from "../../../../../server/api/routes/tenants/removal_plan.ts";
 import { parseVersionstamp } from "../../../../../server/formats/times.ts";
 import { reshard } from "../../../../sharding/resharding/resharded_cluster.ts";
@@ -181,24 +182,52 @@ Deno.test("a removal beyond the limit on drops changes nothing, and works after 
   await must("DELETE /v1/admin/tenant?prefix=t/a/");
 });
 
-Deno.test("no sign-up takes the name of an empty tenant between its revocation and its drop", async () => {
+const signUp = {
+  method: "POST",
+  path: "/v1/admin/tokens",
+  body: { name: "new", rights: [{ prefix: "t/a/", can: "write" }] },
+};
+
+for (const state of ["with a token", "without a token", "at the limit on tokens"]) {
+  Deno.test(`no sign-up takes the name of an empty tenant ${state} before its drop`, async () => {
+    await using all = await open({ names: ["a"] });
+    const { cluster, served, must } = all;
+    if (state !== "without a token") await served.grant("old", { "t/a/": "write" });
+    await served.grant("service", { "t/": "create" });
+    using limits = new DisposableStack();
+    if (state === "at the limit on tokens") {
+      limits.adopt({ ...accessLimits }, (before) => void Object.assign(accessLimits, before));
+      Object.assign(accessLimits, { tokenCount: 2 });
+      equal((await served.send("root", signUp)).body.reason, "too_many_tokens");
+    }
+    const { node: { database } } = cluster.member("a");
+    const run = database.run.bind(database);
+    const reasons: string[] = [];
+    database.run = async (command, options) => {
+      reasons.push((await served.start("service", signUp)).body.reason);
+      return await run(command, options);
+    };
+    await must("DELETE /v1/admin/tenant?prefix=t/a/");
+    database.run = run;
+    deepEqual(reasons, ["tenant_exists"]);
+    equal((await served.send("service", signUp)).status, 200);
+  });
+}
+
+Deno.test("a removal revokes the token of a sign-up that came after its plan", async () => {
   await using all = await open({ names: ["a"] });
-  const { cluster, served, must } = all;
-  await served.grant("old", { "t/a/": "write" });
+  const { served, must } = all;
   await served.grant("service", { "t/": "create" });
-  const body = { name: "new", rights: [{ prefix: "t/a/", can: "write" }] };
-  const signUp = { method: "POST", path: "/v1/admin/tokens", body };
-  const { node: { database } } = cluster.member("a");
-  const run = database.run.bind(database);
-  const reasons: string[] = [];
-  database.run = async (command, options) => {
-    reasons.push((await served.start("service", signUp)).body.reason);
-    return await run(command, options);
+  const { node: { cluster } } = all.cluster.member("a");
+  const run = cluster.run.bind(cluster);
+  cluster.run = async (...args) => {
+    cluster.run = run;
+    equal((await served.start("service", signUp)).status, 200);
+    return await run(...args);
   };
-  await must("DELETE /v1/admin/tenant?prefix=t/a/");
-  database.run = run;
-  deepEqual(reasons, ["tenant_exists"]);
-  await must("POST /v1/admin/tokens", body, "service");
+  const { tokens } = (await must("DELETE /v1/admin/tenant?prefix=t/a/")).body;
+  deepEqual(tokens.map(({ name }: { name: string }) => name), ["new"]);
+  deepEqual(cluster.access.tokens.all.map(({ name }) => name), ["service"]);
 });
 
 Deno.test("no rule takes a mistyped wildcard literally", async () => {
