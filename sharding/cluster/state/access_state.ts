@@ -40,6 +40,8 @@ export interface AccessState {
   readonly revokedIds?: readonly string[];
   /** The last revoked or expired tokens. Releases before 0.6.0 add none, so a command may depend only on `expired`. */
   readonly endedTokens?: readonly EndedToken[];
+  /** Digests of the prefix and version of the last removals of tenants, which the catalog forgets. From protocol 20. */
+  readonly removals?: readonly string[];
   /** In the order of their prefixes. */
   readonly quotas: readonly Quota[];
   readonly seals: readonly AuditSeal[];
@@ -93,6 +95,8 @@ export type AccessChange =
     readonly by?: string;
   }
   | { readonly step: "use"; readonly ids: readonly string[]; readonly atMicros: number }
+  /** Records the removal of a tenant. From protocol 20. */
+  | { readonly step: "removal"; readonly digest: string }
   | QuotaChange
   | {
     readonly step: "seal";
@@ -128,6 +132,7 @@ export function tokenCountMax(protocol = 0): number {
 }
 
 const endedCountMax = 200;
+const removalCountMax = 25_000;
 /** How far reservations may exceed the limit on tokens. Only removals that have failed leave theirs. */
 const reservationCountMax = 1_000;
 /** The lifetime of other idempotency records. */
@@ -171,6 +176,10 @@ export function withAccess(
   switch (change.step) {
     case "quota":
       return withQuota(state, change, protocol);
+    case "removal": {
+      const removals = (state.removals ?? []).concat(change.digest).slice(-removalCountMax);
+      return { ...state, removals };
+    }
     case "seal":
       return withSeal(state, change, { atMicros, memberIds });
     default: {
@@ -251,7 +260,7 @@ export function withTokens(
 
 function changedTokens(
   tokens: TokenTable,
-  change: Exclude<AccessChange, { step: "quota" | "seal" }>,
+  change: Exclude<AccessChange, { step: "quota" | "removal" | "seal" }>,
   { atMicros, protocol }: { readonly atMicros: number; readonly protocol: number },
 ): TokenTable | AccessRefusal {
   if (change.step === "create") return withToken(tokens, change, protocol);

@@ -21,7 +21,7 @@ import type { RequestServer } from "../../../requests/pipeline/request_server.ts
 import { RequestError } from "../../../formats/errors.ts";
 import { committedOf } from "../keys/commands.ts";
 import { declarePolicy } from "../keys/conflicts.ts";
-import type { RemovalPlan, TenantRule } from "./removal_plan.ts";
+import { removalDigest, type RemovalPlan, type TenantRule } from "./removal_plan.ts";
 
 /** The result of a removal. */
 export interface Removal {
@@ -71,6 +71,9 @@ export class TenantRemover {
     for (const rule of rules) await removeRule(exchange, rule);
     const declaration = { action: "drop", prefix } as const;
     const version = await run(exchange, { kind: "declare", declaration });
+    if (exchange.context.node.protocol() >= 20) {
+      await changeAccess(exchange, { step: "removal", digest: removalDigest(prefix, version) });
+    }
     if (reservation !== undefined) {
       await changeAccess(exchange, { step: "revoke", id: reservation, withMade: false });
     }

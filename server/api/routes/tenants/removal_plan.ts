@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { hash } from "node:crypto";
 import {
   type Catalog,
   countDrops,
@@ -28,6 +29,7 @@ import { forbidden, type Rights } from "../../../requests/access/rights.ts";
 import type { MainExchange } from "../../../requests/exchange/exchange.ts";
 import { RequestError } from "../../../formats/errors.ts";
 import { keyShown } from "../../../formats/keys.ts";
+import { versionstampText } from "../../../formats/times.ts";
 
 export const ruleKinds = ["index", "quota", "retention", "partition", "conflictPolicy"] as const;
 
@@ -113,24 +115,37 @@ export async function planRemoval(exchange: MainExchange, prefix = ""): Promise<
   return { prefix, tokens: own, sharedTokens: shared, rules };
 }
 
+/** Returns what the meta group records of a removal. */
+export function removalDigest(prefix: string, version: number): string {
+  return hash("sha256", `${version}:${prefix}`).slice(0, 16);
+}
+
 /**
- * Checks that erasing a prefix through a version discards only what a removal has dropped.
+ * Checks that a prefix was dropped at a version. At an earlier one, a search would miss the removed data, and at a
+ * later one, a floor would discard the next tenant's history.
  *
  * @throws {RequestError} @throws {ShardError}
  */
 export async function checkEarlierRemoval(
-  { context: { database }, deadlineMs }: MainExchange,
+  { context: { cluster, database }, deadlineMs }: MainExchange,
   { prefix, version }: { readonly prefix: string; readonly version: number },
 ): Promise<void> {
   checkForm(prefix);
   const refusal = roleRefusal(database.role, "write");
   if (refusal !== undefined) throw refusal;
   const { drops } = await database.catalog({ deadlineMs });
-  const drop = { prefix: treeKeyOf(prefix), version };
-  const isKnown = drops.some((one) => one.prefix === drop.prefix && one.version === version);
-  // The catalog forgets a drop once no earlier version is readable.
-  if (isKnown || isPassed(drop, horizonsOf(database.retention()))) return;
-  const message = `Cannot erase ${keyShown(prefix)}: it was not removed at that versionstamp`;
+  const versions = drops.filter((drop) => drop.prefix === treeKeyOf(prefix)).map((drop) =>
+    drop.version
+  );
+  if (versions.includes(version)) return;
+  // The catalog forgets a drop once no earlier version is readable, which is when its last traces can be erased.
+  await cluster.refreshAccess({ deadlineMs });
+  if (cluster.access.removals?.includes(removalDigest(prefix, version))) return;
+  const advice = versions.length > 0
+    ? `its last removal was at ${versionstampText(Math.max(...versions))}`
+    : "unless the name has a new tenant, run `ankylo tenant remove --erase`";
+  const message = `Cannot erase ${keyShown(prefix)}: this cluster knows no removal of it at that ` +
+    `versionstamp; ${advice}`;
   throw new RequestError("invalid_request", message, {
     parameter: "removal",
     reason: "unknown_removal",

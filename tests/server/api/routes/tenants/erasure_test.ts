@@ -211,3 +211,28 @@ Deno.test("the erasure of an earlier removal spares the next tenant of that name
   const duplicate = { method: "PUT", path: "/v1/kv/t/a/2", body: { mail: "same" } };
   equal((await served.send("next", duplicate)).body.code, "not_unique");
 });
+
+Deno.test("after the retention period, an erasure still accepts only the versionstamp of a removal", async () => {
+  await using all = await open({ names: ["a"] });
+  const { cluster, served, must, finish, files } = all;
+  const stampOf = async (line: string, body?: unknown): Promise<string> =>
+    (await must(line, body)).body.versionstamp;
+  const wrong = [await stampOf("DELETE /v1/admin/tenant?prefix=t/b/")];
+  wrong.push(await stampOf(`PUT /v1/kv/t/a/${name}`, value));
+  const removal = await stampOf("DELETE /v1/admin/tenant?prefix=t/a/");
+  wrong.push(await stampOf("PUT /v1/kv/t/a/1", "next"));
+  const { node: { database }, scheduler } = cluster.member("a");
+  await cluster.run(700_000);
+  await finish("POST /v1/admin/vacuum");
+  await stampOf("DELETE /v1/admin/tenant?prefix=t/c/");
+  const { drops } = await scheduler.until(database.catalog({ deadlineMs: Infinity }));
+  deepEqual(drops.filter(({ prefix }) => prefix.endsWith("t/a/")), []);
+  const path = "/v1/admin/tenant/erase-removed?prefix=t/a/&removal=";
+  for (const versionstamp of wrong) {
+    const { body } = await served.send("root", { method: "POST", path: path + versionstamp });
+    equal(body.reason, "unknown_removal");
+  }
+  deepEqual((await finish(`POST ${path}${removal}`)).remnants, []);
+  deepEqual([...files(value), ...files(name)], []);
+  equal((await must("GET /v1/kv/t/a/1")).body, "next");
+});
