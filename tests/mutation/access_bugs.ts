@@ -17,7 +17,7 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "a stale read shows a new tenant its predecessor",
     file: "server/requests/exchange/exchange.ts",
-    find: "Math.max(this.response.sessionVersion, staleVersionMin(this.caller))",
+    find: "Math.max(this.response.sessionVersion, staleSessionOf(this))",
     replace: "this.response.sessionVersion",
     tests: ["tests/server/requests/access/history_bounds_test.ts"],
   },

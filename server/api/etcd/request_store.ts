@@ -8,7 +8,7 @@
  */
 import { type MemoryPool, runSteps } from "../../../storage/env/mod.ts";
 import { submit } from "../../requests/access/gate.ts";
-import { permittedVersion, staleVersionMin } from "../../requests/access/history_bounds.ts";
+import { permittedVersion, staleSessionOf } from "../../requests/access/history_bounds.ts";
 import type { KeyRange } from "../../node/mod.ts";
 import { expansions } from "../../config/memory_plan.ts";
 import type { AppContext } from "../../requests/context/context.ts";
@@ -99,7 +99,7 @@ export class RequestStore implements Store {
   }
 
   get versionMin(): number {
-    return staleVersionMin(this.#exchange.caller);
+    return staleSessionOf(this.#exchange);
   }
 
   permittedVersion(range: KeyRange, revision: number): Promise<number> {

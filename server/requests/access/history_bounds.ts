@@ -6,6 +6,7 @@
  * - `historyFrom`: its keys were absent at this version, and count as absent before. An earlier version is raised to it.
  * - `lastDropVersion`: a drop up to this version hides the earlier versions of its prefix. A read of those is filtered
  *   like one of foreign keys, or refused. The catalog has the prefixes for as long as such a version is retained.
+ *   Where a token cannot have recorded it, its creation time takes its place.
  *
  * A stale read is never older than either bound, because a replica may apply a token before an earlier drop.
  *
@@ -59,16 +60,24 @@ export async function boundsOfNewToken(
     : userDropsOf(catalog).filter(({ prefix }) => rights.cut(prefixRange(prefix)).length > 0)
       .map(({ version }) => version);
   const historyFrom = caller.made?.historyFrom;
-  const lastDropVersion = Math.max(0, ...versions);
-  return {
-    ...historyFrom !== undefined && { historyFrom },
-    ...lastDropVersion > (historyFrom ?? 0) && { lastDropVersion },
-  };
+  const lastDropVersion = Math.max(
+    0,
+    ...versions.filter((version) => version > (historyFrom ?? 0)),
+  );
+  return { ...historyFrom !== undefined && { historyFrom }, lastDropVersion };
 }
 
-/** Returns the oldest version at which a caller's stale read may be served, or its statistics taken. */
-export function staleVersionMin({ made }: Caller): number {
-  return Math.max(made?.historyFrom ?? 0, made?.lastDropVersion ?? 0);
+/** Returns the oldest version at which a caller's stale read may be served. */
+export function staleSessionOf(reader: Pick<Reader, "context" | "caller">): number {
+  const { caller } = reader;
+  // A creation time that was imported may lie beyond the replayed data, or in a history that a promotion has abandoned.
+  if (caller.made?.lastDropVersion === undefined && mayBeImported(reader)) return 0;
+  return staleVersionMin(caller);
+}
+
+/** Returns the oldest version at which a caller's statistics may have been taken. */
+export function staleVersionMin(caller: Caller): number {
+  return Math.max(caller.made?.historyFrom ?? 0, lastDropVersionOf(caller));
 }
 
 /** Returns the version from which a caller reads all its keys. */
@@ -87,12 +96,12 @@ export async function hiddenAt(
   range: KeyRange,
   at: number,
 ): Promise<Drop[]> {
-  const { context: { database }, caller: { made }, deadlineMs } = reader;
-  const { historyFrom = 0, lastDropVersion = 0 } = made ?? {};
+  const { context: { database }, caller, deadlineMs } = reader;
+  const historyFrom = caller.made?.historyFrom ?? 0;
   const through = hidingDropsThrough(reader);
   const hidden = at < historyFrom ? [{ prefix: "", version: historyFrom }] : [];
   if (at >= through) return hidden;
-  const freshness = { kind: "eventual", sessionVersion: lastDropVersion } as const;
+  const freshness = { kind: "eventual", sessionVersion: staleSessionOf(reader) } as const;
   const drops = userDropsOf(await database.catalog({ deadlineMs, freshness }));
   return hidden.concat(
     drops.filter(({ prefix, version }) =>
@@ -188,16 +197,26 @@ export async function openVisibleWatch(reader: Reader, request: WatchRequest): P
   };
 }
 
+/** Releases before 0.7.0 recorded none, so any drop before the creation of their tokens may be the last. */
+function lastDropVersionOf({ made, rights }: Caller): number {
+  return made === undefined || rights.isAll ? 0 : made.lastDropVersion ?? made.createdAtMicros;
+}
+
 /**
  * Returns the version up to which drops hide keys from a caller. The cluster that issued the token may have vacuumed
  * or erased a drop whose versions its standby still retains, also after a switchover.
  */
-function hidingDropsThrough({ context: { database }, caller: { made, rights } }: Reader): number {
+function hidingDropsThrough(reader: Reader): number {
+  const { caller, caller: { made, rights } } = reader;
   if (made === undefined || rights.isAll) return 0;
-  const { createdAtMicros, lastDropVersion = 0 } = made;
-  const mayBeImported = isSecondary(database.role) ||
-    createdAtMicros < (database.abandoned?.before ?? 0);
-  return Math.max(lastDropVersion, mayBeImported ? createdAtMicros : 0);
+  return Math.max(lastDropVersionOf(caller), mayBeImported(reader) ? made.createdAtMicros : 0);
+}
+
+function mayBeImported(
+  { context: { database }, caller: { made } }: Pick<Reader, "context" | "caller">,
+): boolean {
+  return made !== undefined &&
+    (isSecondary(database.role) || made.createdAtMicros < (database.abandoned?.before ?? 0));
 }
 
 function rangeOf(subject: string | KeyRange): KeyRange {

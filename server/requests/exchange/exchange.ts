@@ -17,7 +17,7 @@ import {
 import { type Activity, cancelledError } from "../access/activity.ts";
 import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger } from "../access/caller.ts";
-import { staleVersionMin } from "../access/history_bounds.ts";
+import { staleSessionOf } from "../access/history_bounds.ts";
 import type { CallerQuotas, QuotaLimits } from "../access/quota_limits.ts";
 import type { RequestView } from "../access/request_view.ts";
 import type { AppContext, WorkerContext } from "../context/context.ts";
@@ -351,7 +351,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
     this.stalenessMsMax = kind === "eventual" ? Infinity : stalenessMs ?? stalenessMsDefault;
     if (this.#host.isSole) return undefined;
     const { explanation } = this.response;
-    const sessionVersion = Math.max(this.response.sessionVersion, staleVersionMin(this.caller));
+    const sessionVersion = Math.max(this.response.sessionVersion, staleSessionOf(this));
     if (explanation !== undefined) explanation.consistency = kind;
     return kind === "eventual" ? { kind, sessionVersion } : {
       kind,

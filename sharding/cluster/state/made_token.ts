@@ -39,7 +39,10 @@ export interface MadeToken {
   readonly claimedPrefix?: string;
   /** It reads nothing older. Set by a sign-up, and inherited by the descendants. */
   readonly historyFrom?: number;
-  /** The last drop of any of its keys before it was issued. It reads nothing that a drop up to there has removed. */
+  /**
+   * The last drop of any of its keys before it was issued, or 0. It reads nothing that a drop up to there has removed.
+   * Absent for an administrator of all keys, and in the tokens of releases before 0.7.0.
+   */
   readonly lastDropVersion?: number;
   /** Absent if it never expires. */
   readonly expiresAtMicros?: number;

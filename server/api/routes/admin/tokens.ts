@@ -374,7 +374,9 @@ async function create(
     ? undefined
     : await claimOf(exchange, newTenant, authenticator);
   for (const { prefix } of claim ? [] : rights) caller.rights.checkPrefix("admin", prefix);
-  const bounds = claim ?? await boundsOfNewToken(exchange, rights);
+  const bounds = claim
+    ? { ...claim, lastDropVersion: 0 }
+    : await boundsOfNewToken(exchange, rights);
   const id = randomBytes(8).toString("hex");
   const { secret, digest } = newSecret(id);
   const createdAtMicros = Math.floor(cluster.nowMicros());

@@ -33,6 +33,19 @@ const successions: Record<string, (root: Holder, old: Holder) => Promise<Holder>
     await root.drop("t/", "shop");
     return await old.issue("new", shop);
   },
+  "a drop, with a token of release 0.6.0": async (root) => {
+    await root.drop("t/", "shop");
+    const { cluster } = root.served.cluster.member().node;
+    const run = cluster.run.bind(cluster);
+    cluster.run = (command, options) => {
+      if (command.kind !== "access" || command.change.step !== "create") {
+        return run(command, options);
+      }
+      const { lastDropVersion: _, ...token } = command.change.token;
+      return run({ kind: "access", change: { step: "create", token } }, options);
+    };
+    return await root.issue("new", shop);
+  },
   "a sign-up after a range delete": async (root, old) => {
     await old.must("DELETE /v1/kv?prefix=t/shop/");
     await root.must(`DELETE /v1/admin/tokens/${old.id}`);

@@ -7,7 +7,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { ShardError } from "../../../../server/node/mod.ts";
 import { unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
-import type { Answered } from "./served_cluster.ts";
+import { type Answered, ServedCluster } from "./served_cluster.ts";
 import { Holder, rootOf, tokenBody } from "./tenant_fixture.ts";
 
 const creates = { "t/": "create" } as const;
@@ -105,7 +105,9 @@ Deno.test("a first attempt that fails late does not revoke the token that its re
 });
 
 Deno.test("no secret is added while a member may run the previous release", async () => {
-  await using root = rootOf(await loneNode(1, { protocolVersion: 19 }));
+  const cluster = await loneNode(1, { protocolVersion: 19 });
+  await using served = new ServedCluster(cluster, {}, { hasRealNodes: true });
+  const root = new Holder(served, "ank_root_secret");
   equal((await attempt(root)).status, 200);
   equal((await attempt(root)).body.reason, "name_taken");
 });
