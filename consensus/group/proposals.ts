@@ -338,11 +338,13 @@ export class GroupProposals<Result> {
     return batch;
   }
 
-  /** Upkeep goes first: the machine may need it to take more again. */
+  /** Upkeep goes first: the machine may need it to take more again. It overtakes no upkeep, which could then starve. */
   #upkeepBatch(): ProposalBatch<Result> {
     const batch = this.#newBatch();
+    const first = this.#headers.count;
+    const place = this.#queue.findIndex(({ isUpkeep }, at) => at >= first && !isUpkeep);
     batch.isUpkeep = true;
-    this.#queue.splice(this.#headers.count, 0, ...this.#queue.splice(-1));
+    this.#queue.splice(place, 0, ...this.#queue.splice(-1));
     return batch;
   }
 

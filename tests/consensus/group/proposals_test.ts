@@ -409,6 +409,24 @@ Deno.test("a batch that needs a new header is not admitted again, so upkeep and 
   }
 });
 
+Deno.test("upkeep overtakes ordinary batches, but no earlier upkeep", async () => {
+  const opened = open();
+  const proposed = [opened.propose("a")];
+  for (const text of ["u", "v", "w"]) {
+    const options = { deadlineMs: Infinity, isUpkeep: true };
+    proposed.push(opened.proposals.propose((out) => out.latin1(text), options));
+  }
+  for (let turn = 0; turn < proposed.length; turn++) {
+    await settle();
+    opened.node.commitIndex = opened.offered.length;
+    opened.proposals.startNext();
+  }
+  const texts = lastTexts(opened);
+  end(opened);
+  for (const promise of proposed) await rejects(promise);
+  deepEqual(texts, ["u", "v", "w", "a"]);
+});
+
 Deno.test("upkeep goes on at once when the machine refuses the batches behind it", async () => {
   for (const texts of [[], ["a"]]) {
     const opened = open();
