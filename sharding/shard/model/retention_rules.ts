@@ -53,10 +53,10 @@ export const ruleCountMax = 256;
 export const rulePrefixSizeBytesMax = 256;
 
 /**
- * Beyond this number, derived rules count against the limit of new rules, and one goes even if that shortens the
- * history that a pattern keeps by count.
+ * Beyond this number, derived rules count against the limit of new rules. None is forgotten to make room, because the
+ * other instances of a pattern by count would inherit the gaps in its history.
  */
-const derivedCountMax = 256;
+export const derivedCountMax = 256;
 
 /** For each list of rules, the watermark below which `withoutSpentRules` does not change it. */
 const settledBelow = new WeakMap<readonly RetentionRule[], number>();
@@ -152,8 +152,7 @@ function literalHeirs(rule: RetentionRule, rest: Horizons): RetentionRule[] {
   if (rule.version !== heir.version) return [rule];
   const isCountedAlike = rule.versionCount === 0 ||
     (rule.countedFrom !== undefined && rule.countedFrom === heir.countedFrom);
-  const isTooMany = rest.rules.filter(({ isDerived }) => isDerived).length >= derivedCountMax;
-  return isCountedAlike || isTooMany ? [] : [rule];
+  return isCountedAlike ? [] : [rule];
 }
 
 /** Returns what replaces a retired pattern: itself, or retired rules for the instances whose horizons would fall. */

@@ -251,7 +251,8 @@ function refusalByState(
 
 function tooManyText(limit: number, command: Command | undefined): string {
   if (command?.kind !== "declare") {
-    return `Cannot set a retention: ${limit} prefixes have one already`;
+    return `Cannot set a retention: ${limit} prefixes have one already, ` +
+      "counting removed rules whose keys still have a history of their own";
   }
   switch (command.declaration.action) {
     case "create_index":

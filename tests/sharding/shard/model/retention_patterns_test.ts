@@ -1,7 +1,9 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { joinedHorizons } from "../../../../sharding/resharding/shard_copy.ts";
 import {
+  derivedCountMax,
   type RetentionTerm,
+  ruleCountMax,
   withAdvancedRules,
   withoutRule,
   withoutSpentRules,
@@ -92,6 +94,27 @@ Deno.test("a removed exception costs no neighbor the versions that a pattern cou
   shard.set("t/a/doc/", timed(0)).pass(100).set("t/a/doc/", undefined).pass(100).pass(100);
   const rules = ["a", "b"].map((name) => ruleOf(shard.horizons, `kt/${name}/doc/1`));
   deepEqual(rules.map((rule) => [rule?.versionCount, rule?.countedFrom]), [[5, 1_200], [5, 990]]);
+});
+
+Deno.test("no number of removed exceptions shortens a neighbor's history, and each can be removed", () => {
+  const shard = new Shard().set("t/*/", counted(5)).pass(100);
+  const countedFrom = () => ruleOf(shard.horizons, "kt/neighbor/1")?.countedFrom;
+  const isSet = (count: number) =>
+    shard.horizons.rules.some((rule) => rule.prefix === `kt/${count}/` && isDeclared(rule));
+  let count = 0;
+  // Each round fills the limit with exceptions, and removes them.
+  for (const wantedCount of [255, 255, 1, 0]) {
+    const first = count;
+    for (; shard.set(`t/${count}/`, timed(0)) && isSet(count);) count++;
+    equal(count - first, wantedCount);
+    shard.pass(100);
+    for (let at = first; at < count; at++) shard.set(`t/${at}/`, undefined);
+    equal(shard.pass(100).pass(100).horizons.rules.filter(isDeclared).length, 1);
+    equal(countedFrom(), 990);
+  }
+  equal(count, ruleCountMax + derivedCountMax - 1);
+  shard.set("t/*/", undefined).pass(100).pass(0).set("t/*/", counted(5));
+  equal(shard.horizons.rules.length, 1);
 });
 
 Deno.test("a range within one tenant depends on neither a neighbor's rule nor a replaced pattern", () => {
