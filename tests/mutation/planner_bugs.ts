@@ -9,6 +9,7 @@ const sizes = ["tests/storage/reads/range_size_test.ts"];
 const planner = ["tests/sharding/shard/query/planner_test.ts"];
 const plans = ["tests/server/api/routes/keys/query_plans_test.ts"];
 const tenants = ["tests/server/api/routes/keys/query_tenants_test.ts"];
+const isolation = ["tests/server/api/routes/keys/query_isolation_test.ts"];
 const odd = { tests: plans, filter: "as a scan does" };
 
 /** The table. */
@@ -16,7 +17,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "a neighbor's arrays change a tenant's plan",
     file: "sharding/shard/query/planner.ts",
-    find: "withOwnArrays(index, store)",
+    find: "withOwnArrays(index, request, source, confinement?.within)",
     replace: "index",
     tests: tenants,
   },
@@ -29,9 +30,23 @@ export const plannerBugs: readonly PlantedBug[] = [
   },
   {
     name: "a tenant reads the entry of the key that is named like its folder",
-    file: "sharding/shard/query/index_scope.ts",
-    find: "store.entry(span.start, version)?.kind !== EntryKind.value",
-    replace: "true",
+    file: "sharding/shard/query/confined_store.ts",
+    find: "inner.isValid && isEntryOf(inner.key, skipped.key)",
+    replace: "false",
+    tests: tenants,
+  },
+  {
+    name: "a tenant's estimates come from the blocks that it shares",
+    file: "sharding/shard/query/planner.ts",
+    find: "this.counts = within === undefined",
+    replace: "this.counts = true",
+    tests: isolation,
+  },
+  {
+    name: "a probe finds no arrays",
+    file: "sharding/shard/query/own_arrays.ts",
+    find: "found |= entriesOf(",
+    replace: "found &= entriesOf(",
     tests: tenants,
   },
   {

@@ -382,7 +382,8 @@ export class Examiner {
     if (!this.#filter.takesKey(key)) return false;
     if (this.#lacksKeyOrder && !isOdd(path, entry.key)) {
       const { limit, share = limit } = this.#step;
-      const isOffPage = entry.value === undefined && this.#isOffPage(entry.key);
+      // Also if the value has been fetched: the cache decides that, and the count of matches would show it.
+      const isOffPage = this.#isOffPage(entry.key);
       if (isOffPage || this.#matchedCount >= share) this.#countExtraTie(entry.key);
       if (isOffPage) return false;
     }

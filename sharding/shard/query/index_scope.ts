@@ -1,39 +1,19 @@
 /**
- * Confines the use of an index that tenants share: which keys the entries of a path belong to, and what the planner
- * knows about one instance of a pattern.
+ * Confines the use of an index that tenants share: which keys the entries of a path belong to.
  *
  * @module
  */
 import { partitionPoint } from "../../../storage/env/mod.ts";
-import { type DeclaredIndex, endOfPrefix, EntryKind } from "../../../storage/mod.ts";
-import { arrayMarkerPrefix, fieldsOf, headOf } from "../indexes/entries.ts";
+import { type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
 import { prefixRange, type TreeRange, userKeyOf } from "../model/key_codec.ts";
-import type { ReadStore } from "../model/replica_store.ts";
+import { bareKeyOf } from "./confined_store.ts";
 import { keySpansOf } from "./key_spans.ts";
 import type { Path } from "./path.ts";
 
-/** The keys that a caller may read, and the data in which it queries them. */
+/** The keys that a caller may read, and those that it queries. */
 export interface Confinement {
   readonly within: TreeRange;
   readonly keySpans: readonly TreeRange[];
-  readonly store: Pick<ReadStore, "entry">;
-  readonly version: number;
-}
-
-/** Returns an instance without the array fields that only other instances have. @throws {StorageError} */
-export function withOwnArrays(
-  index: DeclaredIndex,
-  store: Pick<ReadStore, "isVacant">,
-): DeclaredIndex {
-  if (index.segment === undefined || index.arrayFields === 0) return index;
-  let { arrayFields } = index;
-  for (const place of fieldsOf(index).keys()) {
-    const bit = 1 << place;
-    if (arrayFields & bit && store.isVacant?.(arrayMarkerPrefix(headOf(index), place))) {
-      arrayFields &= ~bit;
-    }
-  }
-  return { ...index, arrayFields };
 }
 
 /** Returns the keys that may have entries in the spans of a path. Conditions on key segments narrow them. */
@@ -41,17 +21,19 @@ export function ownerSpansOf({ index, met }: Path): readonly TreeRange[] {
   return keySpansOf(prefixRange(userKeyOf(index?.prefix ?? "")), met);
 }
 
-/** Returns whether all entries of a path belong to keys that the caller may read. @throws {StorageError} */
-export function isReadable(path: Path, { within, keySpans, store, version }: Confinement): boolean {
+/** Returns whether a caller may read all entries of a path, apart from those that `confined_store.ts` skips. */
+export function isReadable(path: Path, { within, keySpans }: Confinement): boolean {
   // Without this test, a query of no keys would name every index of the cluster.
-  if (keySpans.length === 0) return contains(within, prefixSpanOf(path));
-  return path.isInKeySpans || ownerSpansOf(path).every((span) =>
-    contains(within, span) ||
-    // The key `t/acme` has the same second segment as the keys under `t/acme/`. It may have a shorter
-    // retention, at which `get` would fail.
-    (isSingleKey(span) && `${span.start}/` === within.start &&
-      store.entry(span.start, version)?.kind !== EntryKind.value)
-  );
+  if (keySpans.length === 0) return path.index === undefined || coversIndex(within, path.index);
+  return path.isInKeySpans ||
+    ownerSpansOf(path).every((span) =>
+      contains(within, span) || (isSingleKey(span) && span.start === bareKeyOf(within))
+    );
+}
+
+/** Returns whether a range has all keys of an index. */
+export function coversIndex(within: TreeRange, { prefix }: DeclaredIndex): boolean {
+  return contains(within, { start: prefix, end: endOfPrefix(prefix) });
 }
 
 /** Returns whether a path has entries only for the spans of keys, apart from single keys. */
@@ -63,11 +45,6 @@ export function isConfinedTo(path: Path, keySpans: readonly TreeRange[]): boolea
 function isInOneOf(spans: readonly TreeRange[], span: TreeRange): boolean {
   const next = spans.at(partitionPoint(spans, ({ end }) => end <= span.start));
   return next !== undefined && contains(next, span);
-}
-
-function prefixSpanOf({ index }: Path): TreeRange {
-  const start = index?.prefix ?? "";
-  return { start, end: endOfPrefix(start) };
 }
 
 function contains(outer: TreeRange, inner: TreeRange): boolean {

@@ -10,6 +10,9 @@
  * A disjunction narrows no path. If the best paths of its branches (`branchesOf`) cost less together, the lane is
  * split, and each branch is a lane with a plan of its own.
  *
+ * The plan of a caller with limited permissions depends only on the live keys that it may read. Its numbers and its
+ * sample come from `confined_counts.ts`, and its array fields from `own_arrays.ts`.
+ *
  * Planning stays cheaper than the query. A path that surely costs little is taken at once, and a part of the sample
  * is tried before the whole.
  *
@@ -20,24 +23,21 @@
 import { type Catalog } from "../../../storage/mod.ts";
 import { partsOf } from "../indexes/entries.ts";
 import { isWholeAt } from "../model/declarations.ts";
-import {
-  type KeyRange,
-  type TreeRange,
-  treeRange,
-  userKeyOf,
-  userSpaceEnd,
-} from "../model/key_codec.ts";
+import { type KeyRange, type TreeRange, treeRange } from "../model/key_codec.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "../documents/filter.ts";
 import { branchesOf, type Condition, isOfField } from "../documents/conditions.ts";
-import { isConfinedTo, isReadable, ownerSpansOf, withOwnArrays } from "./index_scope.ts";
+import { ConfinedCounts } from "./confined_counts.ts";
+import { mayHaveEntries, storeForPlan } from "./confined_store.ts";
+import { isConfinedTo, isReadable } from "./index_scope.ts";
+import { type ArraySource, withOwnArrays } from "./own_arrays.ts";
 import { keySpansOf } from "./key_spans.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
 import { indexOver, indexPath, isInOrder, type Path, type PathQuery, scanPath } from "./path.ts";
 import { mayHaveOdd, oddSpanOf, PathCursor, startOf } from "./path_cursor.ts";
 import { stepCountMax } from "./run.ts";
-import { countOf, evenly } from "./span_counts.ts";
+import { type CountedTree, type Counts, evenly, treeCounts } from "./span_counts.ts";
 import { groupOf, lacksOnlyKeyOrder, tieCountOf, tieScanLength } from "./ties.ts";
 import { compareRanks, type Rank, rankOf } from "./ranking.ts";
 import type { Estimate, Plan, PlanWishes } from "../api/query_plan.ts";
@@ -53,10 +53,9 @@ export interface PlanRequest extends PathQuery, PlanWishes {
 }
 
 /** The data as the planner sees it. */
-export interface PlanSource {
-  readonly store: Pick<ReadStore, "sizeOf" | "isVacant" | "cursor" | "entry">;
+export interface PlanSource extends CountedTree, ArraySource {
+  readonly store: Pick<ReadStore, "sizeOf" | "isVacant" | "cursor">;
   readonly catalog: Catalog;
-  samplesOf(range: KeyRange): readonly Sample[] | undefined;
 }
 
 /** A path with the numbers of its entries. */
@@ -81,8 +80,6 @@ const plainCostMax = 1_000;
 const triedCounts = [256, 4_096];
 /** Planning takes one turn. Once its paths have so many spans, it looks at no further index. */
 const plannedSpanCountMax = 16_384;
-/** Spans that are counted for all paths together. They stand for the others. */
-const countedSpanCountMax = 64;
 /** The distance between matches is measured over this many matches of the sample. */
 const gapCount = 4;
 /** The share of the other entries that is expected before the first match, if no sample shows one. */
@@ -93,8 +90,12 @@ const peekedCountMax = 128;
 const branchCountMax = 8;
 
 /** Plans a query. @throws {StorageError} */
-export function planOf(request: PlanRequest, source: PlanSource): Plan & { readonly path: Path } {
-  const { query, keySpans, within, isExplained = false } = request;
+export function planOf(
+  request: PlanRequest,
+  tree: PlanSource,
+): Plan & { readonly path: Path; readonly isOddFree: boolean } {
+  const { query, keySpans, at, within, isExplained = false } = request;
+  const source = within === undefined ? tree : confined(tree, treeRange(within));
   const { paths, forced } = pathsOf(request, source);
   const isOrderGiven = query.order.length > 0 &&
     (forced ? [forced] : paths).some(({ orderedCount }) => orderedCount > 0);
@@ -103,11 +104,14 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
     (paths.length === 1 ? paths[0] : costing.plainPath() ?? costing.bestPath());
   const maySplit = !forced && !request.isBranch && !query.where.every(isOfField);
   const splitAt = maySplit ? cheapestSplit(request, source, costing.estimates()[0]) : undefined;
-  const plan = { path, index: path.index, isOrderGiven, splitAt };
+  const oddSpan = mayHaveOdd(path, keySpans, source.store) ? oddSpanOf(path, keySpans) : undefined;
+  const isOddFree = oddSpan === undefined ||
+    (within !== undefined && !mayHaveEntries(source.store, oddSpan, at));
+  const plan = { path, index: path.index, isOrderGiven, splitAt, isOddFree };
   if (!isExplained) return plan;
-  const all = costing.estimates();
-  // A sample may be of a wider prefix, and tells how much of that has changed.
-  const samples = within === undefined ? samplesOver(source, keySpans) : [];
+  const all = (within === undefined ? costing : new Costing(request, source, paths, true))
+    .estimates();
+  const samples = within === undefined ? costing.counts.samples() : [];
   const isChosen = ({ index }: Estimate) => index === path.index;
   return {
     ...plan,
@@ -115,6 +119,21 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
     statistics: samples.length === 0 ? undefined : {
       ageMs: Math.max(...samples.map(({ ageMs }) => ageMs)),
       changed: Math.max(...samples.map(({ changed }) => changed)),
+    },
+  };
+}
+
+/** Returns the data with the cursors of a caller that may read only some keys. */
+function confined(source: PlanSource, within: TreeRange): PlanSource {
+  const { store } = source;
+  return {
+    catalog: source.catalog,
+    probed: source.probed,
+    samplesOf: source.samplesOf,
+    store: {
+      cursor: storeForPlan(store, within).cursor,
+      isVacant: (prefix) => store.isVacant?.(prefix) === true,
+      sizeOf: (range) => store.sizeOf(range),
     },
   };
 }
@@ -128,8 +147,8 @@ function pathsOf(
   const scan = scanPath(request);
   let spanCount = 0;
   const ofIndexes: Path[] = [];
-  const { catalog, store } = source;
-  const confinement = within && { within: treeRange(within), keySpans, store, version: at };
+  const { catalog } = source;
+  const confinement = within && { within: treeRange(within), keySpans };
   const usable = catalog.indexes
     .filter((index) => index.legacyRules === undefined && isWholeAt(index, at))
     .map((index) => indexOver(index, keySpans))
@@ -138,7 +157,7 @@ function pathsOf(
     .sort((left, right) => right.prefix.length - left.prefix.length);
   for (const index of usable) {
     if (spanCount >= plannedSpanCountMax && index.fields !== request.index) continue;
-    const path = indexPath(withOwnArrays(index, store), request);
+    const path = indexPath(withOwnArrays(index, request, source, confinement?.within), request);
     spanCount += path.spans.length;
     if (confinement === undefined || isReadable(path, confinement)) ofIndexes.push(path);
   }
@@ -192,13 +211,20 @@ class Costing {
   readonly #source: PlanSource;
   /** The scan is first. */
   readonly #paths: readonly Path[];
-  readonly #counts = new Map<Path | string, number>();
+  readonly counts: Counts;
+  readonly #oddCounts = new Map<Path, number>();
   #estimates: readonly Estimate[] | undefined;
 
-  constructor(request: PlanRequest, source: PlanSource, paths: readonly Path[]) {
+  /** @param isShown Set if the estimates are only for `explain`. */
+  constructor(request: PlanRequest, source: PlanSource, paths: readonly Path[], isShown = false) {
+    const { within, keySpans, at: version } = request;
+    const { store } = source;
     this.#request = request;
     this.#source = source;
     this.#paths = paths;
+    this.counts = within === undefined
+      ? treeCounts(source, keySpans, paths.length)
+      : new ConfinedCounts({ store, within: treeRange(within), keySpans, paths, version, isShown });
   }
 
   /** Returns a path that surely costs little; undefined if there is none. */
@@ -220,12 +246,12 @@ class Costing {
   /** Returns the estimates of all paths, the best first. */
   estimates(): readonly Estimate[] {
     if (this.#estimates !== undefined) return this.#estimates;
-    const { keySpans, wantedCount } = this.#request;
+    const { wantedCount } = this.#request;
     const all = this.#paths.map((path) => this.#counted(path));
     const isOpen = wantedCount > 0 &&
       all.some(({ path, isOrdered }) => isOrdered && !this.#isAllMet(path)) &&
       all.every((one) => this.#estimate(one, one.count).cost > plainCostMax);
-    const samples = isOpen ? samplesOver(this.#source, keySpans) : [];
+    const samples = isOpen ? this.counts.samples() : [];
     const sampledCount = samples.reduce((sum, { entries }) => sum + entries.length, 0);
     let estimates: Estimate[] = [];
     for (const triedCount of triedCounts) {
@@ -306,9 +332,8 @@ class Costing {
     path: Path,
     { tieCount, walkedCount }: { readonly tieCount: number; readonly walkedCount: number },
   ): number | undefined {
-    const { query, keySpans } = this.#request;
-    if (!lacksOnlyKeyOrder(path, query)) return undefined;
-    const keyCount = () => this.#countOf(this.#paths[0], keySpans);
+    if (!lacksOnlyKeyOrder(path, this.#request.query)) return undefined;
+    const keyCount = () => this.counts.keyCount();
     return tieScanLength(walkedCount, { tieCount, keyCount });
   }
 
@@ -334,7 +359,7 @@ class Costing {
     }
     return last === undefined
       ? 0
-      : tieCountOf(path, groupOf(path, partsOf(last, path.head)), store);
+      : tieCountOf(path, groupOf(path, partsOf(last, path.head)), this.counts);
   }
 
   /** Tells whether every entry of a path is a match. */
@@ -345,10 +370,10 @@ class Costing {
 
   #counted(path: Path): Counted {
     const { keySpans } = this.#request;
-    const count = this.#countOf(path, path.spans);
+    const count = this.counts.entryCount(path, path.spans);
     const keyShare = isConfinedTo(path, keySpans)
       ? 1
-      : (1 + this.#countOf(this.#paths[0], keySpans)) / (1 + this.#ownerCount(path));
+      : (1 + this.counts.keyCount()) / (1 + this.counts.ownerCount(path));
     const tieCount = this.#tieCount(path, count);
     const isOrdered = path.orderedCount > 0 ||
       this.#tieScanLength(path, { tieCount, walkedCount: this.#request.wantedCount }) !== undefined;
@@ -356,34 +381,12 @@ class Costing {
     return { path, count, oddCount, keyShare: Math.min(1, keyShare), tieCount, isOrdered };
   }
 
-  /** Counts the keys that may have entries in a path. */
-  #ownerCount(path: Path): number {
-    const spans = ownerSpansOf(path);
-    return this.#countOf(JSON.stringify(spans), spans);
-  }
-
   #oddCount(path: Path): number {
     if (!mayHaveOdd(path, this.#request.keySpans, this.#source.store)) return 0;
     const span = oddSpanOf(path, this.#request.keySpans);
-    return span === undefined ? 0 : this.#countOf(path.head, [span]);
+    if (span === undefined) return 0;
+    return this.#oddCounts.getOrInsertComputed(path, () => this.counts.entryCount(path, [span]));
   }
-
-  /** Counts the entries of some spans, once for each name. */
-  #countOf(name: Path | string, spans: readonly TreeRange[]): number {
-    let count = this.#counts.get(name);
-    if (count !== undefined) return count;
-    count = countOf(spans, this.#source.store, Math.ceil(countedSpanCountMax / this.#paths.length));
-    this.#counts.set(name, count);
-    return count;
-  }
-}
-
-/** Returns the samples from the first to the last of some spans of keys; none unless all shards have one. */
-function samplesOver(source: PlanSource, keySpans: readonly TreeRange[]): readonly Sample[] {
-  if (keySpans.length === 0) return [];
-  const [{ start }, { end }] = [keySpans[0], keySpans[keySpans.length - 1]];
-  const range = { start: userKeyOf(start), end: end === userSpaceEnd ? undefined : userKeyOf(end) };
-  return source.samplesOf(range) ?? [];
 }
 
 function inKeys({ count, keyShare }: Counted): number {

@@ -167,7 +167,7 @@ export async function runQuery(
         examinedCountMax: countMax,
         examinedSizeBytesMax,
         wishes: index
-          ? undefined
+          ? within && { within }
           : (within ?? branch) === undefined
           ? wishes
           : { ...wishes, within, isBranch: branch !== undefined },

@@ -33,7 +33,7 @@ export interface QueryStep {
   readonly limit: number;
   /** A walk in the order of the results ends with so many matches; `limit` by default. */
   readonly share?: number;
-  /** For the plan, which a step without a course makes. */
+  /** For the plan, which a step without a course makes. Later steps need only `within`. */
   readonly wishes?: PlanWishes;
   /** The index of the plan, and its last entry that was examined. A scan has neither: its range shrinks. */
   readonly course?: {

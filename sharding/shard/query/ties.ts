@@ -11,10 +11,9 @@
 import type { FieldValue } from "../documents/fields.ts";
 import type { Query } from "../documents/language.ts";
 import { decodeFieldValue } from "../indexes/entries.ts";
-import type { ReadStore } from "../model/replica_store.ts";
 import { overlap } from "./key_spans.ts";
 import { behindValue, isInOrder, type Path } from "./path.ts";
-import { countOf } from "./span_counts.ts";
+import type { Counts } from "./span_counts.ts";
 
 /** The tie scan of a lane. */
 export interface TieScan {
@@ -43,15 +42,11 @@ export function groupValuesOf({ given, constants }: Path, parts: readonly string
 }
 
 /** Estimates the entries of a group. @throws {StorageError} */
-export function tieCountOf(
-  { spans }: Path,
-  group: string,
-  store: Pick<ReadStore, "sizeOf">,
-): number {
+export function tieCountOf(path: Path, group: string, counts: Counts): number {
   const whole = { start: group, end: group + behindValue };
-  return countOf(
-    spans.map((span) => overlap(span, whole)).filter(({ start, end }) => start < end),
-    store,
+  return counts.entryCount(
+    path,
+    path.spans.map((span) => overlap(span, whole)).filter(({ start, end }) => start < end),
   );
 }
 

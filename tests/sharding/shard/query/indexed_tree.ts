@@ -8,10 +8,13 @@ import { prefixRange, type TreeRange } from "../../../../sharding/shard/model/ke
 import { keySpansOf } from "../../../../sharding/shard/query/key_spans.ts";
 import { parseCondition, parseOrder } from "../../../../sharding/shard/documents/language.ts";
 import type { PathQuery } from "../../../../sharding/shard/query/path.ts";
-import type { StoreEntry, StoreRange } from "../../../../sharding/shard/model/replica_store.ts";
+import type { StoreRange } from "../../../../sharding/shard/model/replica_store.ts";
+import { encodeValue } from "../../../../sharding/shard/model/value.ts";
+import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { Memtable } from "../../../../storage/memtable/memtable.ts";
 import { type DeclaredIndex, EntryKind } from "../../../../storage/mod.ts";
 import { VisibleCursor } from "../../../../storage/reads/visible_cursor.ts";
+import { jsonEntry } from "./lanes.ts";
 
 /** Reads a query such as `a=1 b>2 by -c,d`. */
 export function askedOf(text: string, range = prefixRange("c/")): PathQuery {
@@ -43,8 +46,12 @@ export class IndexedTree {
       { key: `c/${10_000 + at}`, document: { json: "", object }, sizeBytes: 1 }
     ));
     for (const { key, document } of this.entries) {
-      const all = [`k${key}`, ...indexes.flatMap((index) => entriesOf(index, key, document).keys)];
-      for (const one of all) this.#memtable.put(one, 1, EntryKind.value, Uint8Array.of(0), 0, 1);
+      const out = new ByteWriter();
+      encodeValue(out, jsonEntry(key, document.object));
+      this.#memtable.put(`k${key}`, 1, EntryKind.value, out.view(), 0, out.view().length);
+      for (const one of indexes.flatMap((index) => entriesOf(index, key, document).keys)) {
+        this.#memtable.put(one, 1, EntryKind.value, Uint8Array.of(0), 0, 1);
+      }
     }
   }
 
@@ -52,10 +59,6 @@ export class IndexedTree {
     const cursor = new VisibleCursor(this.#memtable.cursor(), range);
     const next = cursor.next.bind(cursor);
     return Object.assign(cursor, { next: () => (this.readCount++, next()) });
-  }
-
-  entry(key: string, version: number): StoreEntry | undefined {
-    return this.#memtable.get(key, version);
   }
 
   sizeOf({ start, end }: TreeRange): { count: number; sizeBytes: number } {

@@ -25,7 +25,6 @@ function planned(text: string, others: Others = {}, hasSample = true) {
       store: {
         sizeOf: (span) => (asks.sizes++, tree.sizeOf(span)),
         cursor: (span) => tree.cursor(span),
-        entry: (key, version) => tree.entry(key, version),
       },
       catalog: { ...emptyCatalog, indexes },
       samplesOf() {
@@ -63,6 +62,22 @@ const cases: readonly (readonly [why: string, query: string, wanted: string, Oth
 for (const [why, query, wanted, others] of cases) {
   Deno.test(`planOf() ${why}`, () => equal(planned(query, others).name, wanted));
 }
+
+const within = prefixRange("c/");
+// The small sample misses the 1,000 matches of the first case, which are then counted and sorted.
+for (const [why, query, wanted, others] of cases.slice(1)) {
+  // This needs the number of keys, which is only assumed.
+  if (others?.examinedCountMax !== undefined) continue;
+  Deno.test(`planOf() for a limited caller ${why}`, () => {
+    const { name, asks } = planned(query, { ...others, within });
+    deepEqual([name, asks], [wanted, { sizes: 0, samples: 0 }]);
+  });
+}
+
+Deno.test("planOf() reads nothing for a limited caller's plain sorted page", () => {
+  tree.readCount = 0;
+  deepEqual([planned("lat>5 by -lat", { within }).name, tree.readCount], ["lat", 0]);
+});
 
 Deno.test("planOf() goes by the counts without a sample", () => {
   const queries = ["lat>=100", "lat>=9900", "land=9 by lat", "half=1 by lat"];
