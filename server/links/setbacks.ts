@@ -21,8 +21,9 @@
  * - A node that leads before anything was sent since its own start assumes a full restart. With a
  *   silent peer, that costs a new identity and a resynchronization.
  * - If a rolled-back cluster may have run concurrently with its lost commits, its clock is behind
- *   them or its log is gone, the new timeline begins at its last page. A later write can then get
- *   two IDs and reappear after a delete.
+ *   them or its log was gone when it started, the new timeline begins at its last page. A later
+ *   write can then get two IDs and reappear after a delete. If the log went after the start, this
+ *   concerns only writes of the 2 s before the start.
  * - Writes can be lost if a cluster and its clone both accept them, or if a rolled-back cluster
  *   commits while its clock is behind the lost commits. They then pass for shared history.
  *
@@ -118,7 +119,7 @@ export class Setbacks {
     if (givenAt < started && !this.#start && links.some((link) => link.identity === identity)) {
       const last = await reads.lastCommit(started - startMicros, states.soon) ?? 0;
       const after = Math.max(last, givenAt, pasts[pasts.length - 1].after);
-      await states.commit({ book: { ...book, start: { identity, after, givenAt } } });
+      await states.commit({ book: { ...book, start: { identity, after, givenAt, at: started } } });
     }
     this.#isStartNoted = true;
   }
@@ -264,11 +265,19 @@ export class Setbacks {
     const { states, reads } = this.#config;
     const { givenAt } = states.book;
     const lastUpTo = async (version: number) =>
-      await reads.lastCommit(version, states.soon) ?? Math.min(version, link.givenAt);
+      await reads.lastCommit(version, states.soon) ?? this.#lastBeforeStop(version) ??
+        Math.min(version, link.givenAt);
     const last = await lastUpTo(missing);
     // Else both may have run side by side, or this clock is behind.
     const isSuccessor = missing < this.#beganMicros && last - givenAt < ungivenMicrosMax;
     return isSuccessor ? last : await lastUpTo(Math.min(missing, givenAt));
+  }
+
+  /** Returns the commit that was noted at the start, if the cluster was stopped at a version. That needs no log. */
+  #lastBeforeStop(version: number): number | undefined {
+    const start = this.#start;
+    if (start?.at === undefined) return undefined;
+    return start.after <= version && version < start.at ? start.after : undefined;
   }
 
   async #has(version: number, bound: () => { givenAt: number } | undefined): Promise<boolean> {

@@ -90,7 +90,13 @@ export interface Book {
   /** Set if the cluster has lost commits of this identity. It has those up to `after`. */
   readonly setBack?: { readonly identity: number; readonly after: number };
   /** The last start of all nodes. It counts until something is given. All up to `after` was there before it. */
-  readonly start?: { readonly identity: number; readonly after: number; readonly givenAt: number };
+  readonly start?: {
+    readonly identity: number;
+    readonly after: number;
+    readonly givenAt: number;
+    /** The time of the start, as a version. Release 0.6.0 does not record it. */
+    readonly at?: number;
+  };
   /** The pasts that have begun because a peer was silent, each with the identity before it. */
   readonly unconfirmed?: readonly (Past & { readonly former: number })[];
   /** The recoveries that the cluster had behind it when this identity began. */

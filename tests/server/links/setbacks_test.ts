@@ -246,6 +246,40 @@ Deno.test("An addition that was not given before the folders were copied keeps i
   }
 });
 
+Deno.test("A write that only the lost history has sent keeps its ID although the log is gone", {
+  ignore: !isLongRun,
+}, async () => {
+  await using all = await LinkedClusters.open({
+    a: { options: { retentionMs: 1_000 }, limits: { awayMs: 3_000 } },
+    b: {},
+  });
+  const [a, b] = all.sites.values();
+  await all.link("a", "b");
+  await all.settled();
+  all.cut("a", "b");
+  await a.put("replaced", "x");
+  const setBack = await a.copyFolders();
+  all.heal();
+  await a.put("lost", "x");
+  await all.settled();
+  await setBack();
+  all.cut("a", "b");
+  await all.clock.sleep(3_000);
+  await a.start();
+  await all.clock.sleep(1_000);
+  await a.put("replaced", "y");
+  await all.clock.sleep(15_000);
+  await a.node.vacuum();
+  all.heal();
+  await all.until("it stops", async () => (await a.view("b"))?.reason === "peer_rolled_back");
+  await a.links.order("b", "resume", a.soon);
+  await all.settled();
+  for (const site of [a, b]) {
+    deepEqual(await site.texts(), { replaced: "y", lost: "x" });
+    equal((await site.links.list(site.soon)).links[0].conflictCount, 0);
+  }
+});
+
 Deno.test(
   "A setback that only a silent peer knows of loses nothing",
   { ignore: !isLongRun },
