@@ -30,7 +30,7 @@ import { runLightPart } from "./light_part.ts";
 import { runLookupsPart } from "./lookups_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
 import { runContentionPart, runNetworkPart } from "./network_part.ts";
-import { runOperationsPart } from "./operations_part.ts";
+import { runOperationsPart, runWorkersPart } from "./operations_part.ts";
 import { runOverloadPart } from "./overload_part.ts";
 import { postgresProgram } from "./peers.ts";
 import { runQueuesPart } from "./queues_part.ts";
@@ -50,6 +50,7 @@ import { runYcsbPart } from "./ycsb_part.ts";
 const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) => Promise<void>>> =
   {
     operations: runOperationsPart,
+    workers: runWorkersPart,
     compare: runComparePart,
     clients: runClientsPart,
     runtimes: runRuntimesPart,
@@ -81,6 +82,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
 
 const partsWithCases: readonly string[] = [
   "operations",
+  "workers",
   "clients",
   "runtimes",
   "etcd-api",

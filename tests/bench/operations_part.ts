@@ -21,7 +21,14 @@ import { cpuSeconds } from "./process_meter.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 import { runWrk, type WrkResult } from "./wrk_load.ts";
 
-/** The node of one checkout. */
+/** A node to compare. By default it runs this checkout. */
+interface Variant {
+  readonly system: string;
+  readonly sourceDirectory?: string;
+  readonly flags?: readonly string[];
+}
+
+/** The running node of a variant. */
 interface Contender {
   readonly system: string;
   readonly server: ServerProcess;
@@ -33,13 +40,32 @@ const warmUpSeconds = 2;
 /** The shortest run of wrk. Many short rounds cancel more of a machine's drift than a few long ones. */
 const roundSeconds = 1;
 
-export async function runOperationsPart(settings: RunSettings, samples: Samples): Promise<void> {
+export function runOperationsPart(settings: RunSettings, samples: Samples): Promise<void> {
+  const earlier = settings.sourceDirectories.map((checkout) => resolve(checkout))
+    .map((sourceDirectory) => ({ system: sourceDirectory, sourceDirectory }));
+  return compare([{ system: "ankylo" }, ...earlier], settings, samples);
+}
+
+/** Compares this checkout with two HTTP workers and with none. */
+export function runWorkersPart(settings: RunSettings, samples: Samples): Promise<void> {
+  const variants = [
+    { system: "ankylo", flags: ["--http-workers", "2"] },
+    { system: "no workers", flags: ["--http-workers", "0"] },
+  ];
+  return compare(variants, settings, samples);
+}
+
+async function compare(
+  variants: readonly Variant[],
+  settings: RunSettings,
+  samples: Samples,
+): Promise<void> {
   const loads = chosenCases(settings, operationLoads, ({ name }) => name);
   await using cleanup = new AsyncDisposableStack();
   const contenders: Contender[] = [];
-  for (const checkout of [undefined, ...settings.sourceDirectories]) {
+  for (const variant of variants) {
     const directory = Deno.makeTempDirSync({ dir: settings.directory });
-    contenders.push(await start(checkout && resolve(checkout), { directory, cleanup }));
+    contenders.push(await start(variant, { directory, cleanup }));
   }
   for (const load of loads) {
     settings.onStep(load.name);
@@ -60,9 +86,9 @@ export async function runOperationsPart(settings: RunSettings, samples: Samples)
   samples.sections.push(operationsTable(samples, loads.map(({ name }) => name)));
 }
 
-/** Starts and fills the node of a checkout, by default of this one. */
+/** Starts and fills a node. */
 async function start(
-  sourceDirectory: string | undefined,
+  { system, sourceDirectory, flags = [] }: Variant,
   { directory, cleanup }: { readonly directory: string; readonly cleanup: AsyncDisposableStack },
 ): Promise<Contender> {
   const { cert, key, ca } = await certificates("node", "IP:127.0.0.1");
@@ -77,6 +103,7 @@ async function start(
       ...["--tls-cert", `${directory}/cert`, "--tls-key", `${directory}/key`],
       ...["--access-token", rootToken, "--memory-limit", "1GiB"],
       ...["--archive", pathToFileURL(`${directory}/archive`).href],
+      ...flags,
     ],
   });
   cleanup.defer(() => server.kill());
@@ -87,7 +114,7 @@ async function start(
   const { token } = await api.json<{ token: string }>("POST", "/v1/admin/tokens", {
     body: { name: "shop", rights },
   });
-  return { system: sourceDirectory ?? "ankylo", server, token, directory };
+  return { system, server, token, directory };
 }
 
 function run(
