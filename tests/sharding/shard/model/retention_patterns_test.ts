@@ -99,16 +99,20 @@ Deno.test("a removed exception costs no neighbor the versions that a pattern cou
 Deno.test("no number of removed exceptions shortens a neighbor's history, and each can be removed", () => {
   const shard = new Shard().set("t/*/", counted(5)).pass(100);
   const countedFrom = () => ruleOf(shard.horizons, "kt/neighbor/1")?.countedFrom;
-  const isSet = (count: number) =>
-    shard.horizons.rules.some((rule) => rule.prefix === `kt/${count}/` && isDeclared(rule));
   let count = 0;
   // Each round fills the limit with exceptions, and removes them.
   for (const wantedCount of [255, 255, 1, 0]) {
     const first = count;
-    for (; shard.set(`t/${count}/`, timed(0)) && isSet(count);) count++;
+    for (;; count++) {
+      const added = withRule(shard.horizons, { prefix: `kt/${count}/`, term: timed(0) });
+      if (added === undefined) break;
+      shard.horizons = added;
+    }
     equal(count - first, wantedCount);
     shard.pass(100);
-    for (let at = first; at < count; at++) shard.set(`t/${at}/`, undefined);
+    for (let at = first; at < count; at++) {
+      shard.horizons = withoutRule(shard.horizons, `kt/${at}/`) ?? shard.horizons;
+    }
     equal(shard.pass(100).pass(100).horizons.rules.filter(isDeclared).length, 1);
     equal(countedFrom(), 990);
   }
