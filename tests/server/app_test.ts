@@ -218,8 +218,8 @@ Deno.test("a request keeps its valid X-Request-Id, or gets a new one", async () 
     return (await h.send("GET", "/nowhere", { headers })).headers.get("x-request-id") ?? "";
   };
   equal(await named("abc-1"), "abc-1");
-  match(await named("x".repeat(129)), /^[0-9a-f]{12}-/);
-  match(await named("a b"), /^[0-9a-f]{12}-/);
+  match(await named("x".repeat(129)), /^[0-9a-f]{4}-[0-9a-f]{12}$/);
+  match(await named("a b"), /^[0-9a-f]{4}-[0-9a-f]{12}$/);
   equal(await named() === await named(), false);
 });
 

@@ -28,7 +28,7 @@ const upgrade = {
 };
 
 const stalledExport = {
-  id: "5f1c09a7be32-4m",
+  id: "9d41-5f1c09a7be32",
   node: "node2",
   thread: "front1",
   port: "http",
@@ -197,7 +197,7 @@ export const clusterExamples: Examples = {
       slow: [{
         time: "2026-12-27T11:43:09.502Z",
         node: "node1",
-        requestId: "5f1c09a7be32-4k",
+        requestId: "b07e-c2a86d1f4093",
         method: "PUT",
         path: "/v1/kv/greeting",
         status: 200,

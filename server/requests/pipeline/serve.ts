@@ -112,9 +112,6 @@ export abstract class RequestPipeline<Context extends WorkerContext>
   readonly running: RunningRequests = new RunningRequests(this);
   readonly #entryChecks: EntryChecks;
   readonly #advice = new AdviceStep();
-  /** Makes request IDs unique across threads and restarts. */
-  readonly #idPrefix = crypto.getRandomValues(new Uint8Array(6)).toHex();
-  #idCount = 0;
   #inWorkCount = 0;
   #idle: PromiseWithResolvers<void> | undefined;
 
@@ -170,8 +167,9 @@ export abstract class RequestPipeline<Context extends WorkerContext>
     return this.#idle.promise;
   }
 
+  /** It is random, because a counter would tell a tenant how many requests of others have failed. */
   nextRequestId(): string {
-    return `${this.#idPrefix}-${(this.#idCount++).toString(36)}`;
+    return crypto.randomUUID().slice(-17);
   }
 
   /** Returns the handler of a route. */

@@ -42,7 +42,10 @@ Deno.test("an answer says more where the request asks for it", async () => {
   deepEqual(await told({}, "/v1/kv/a?consistency=linearizable"), []);
   const [[name, id]] = await told({}, "/v1/kv/none");
   equal(name, "x-request-id");
-  match(id, /^[0-9a-f]{12}-0$/);
+  match(id, /^[0-9a-f]{4}-[0-9a-f]{12}$/);
+  // IDs that shared a beginning could be a counter, which tells a tenant of others' requests.
+  const [[, next]] = await told({}, "/v1/kv/none");
+  equal(next.startsWith(id.slice(0, 12)), false);
 });
 
 Deno.test("writes and failed conditions send Ankylo-Session by default", async () => {
@@ -60,7 +63,7 @@ Deno.test("diagnosticHeaders sends node, shard, consistency and request ID", asy
   const { headers } = await h.send("PUT", "/v1/kv/a", { body: "1" });
   const values = ["node", "shard", "consistency"].map((name) => headers.get(`ankylo-${name}`));
   deepEqual(values, ["node1", "1", "linearizable"]);
-  match(headers.get("x-request-id") ?? "", /^[0-9a-f]{12}-0$/);
+  match(headers.get("x-request-id") ?? "", /^[0-9a-f]{4}-[0-9a-f]{12}$/);
 });
 
 Deno.test("PUT answers the versionstamp in body and ETag, and takes any bytes", async () => {
