@@ -46,7 +46,7 @@ export function isTransient(error: unknown): error is ShardError {
 export class Watcher {
   /** The sink has got everything up to this version. */
   position: number;
-  readonly #context: Pick<AppContext, "database" | "clock">;
+  readonly #context: Pick<AppContext, "database" | "clock" | "cluster">;
   readonly #caller: Caller;
   readonly #request: WatchRequest;
   #watch: Watch | undefined;
@@ -57,7 +57,7 @@ export class Watcher {
   /** @param request.from A version that is not in the future. */
   constructor(
     { context, caller }: {
-      readonly context: Pick<AppContext, "database" | "clock">;
+      readonly context: Pick<AppContext, "database" | "clock" | "cluster">;
       readonly caller: Caller;
     },
     request: WatchRequest & { readonly from: number },

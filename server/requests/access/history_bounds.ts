@@ -34,7 +34,7 @@ import { Rights } from "./rights.ts";
 
 /** The part of a request that decides which versions it may read. */
 export interface Reader {
-  readonly context: Pick<WorkerContext, "database" | "clock">;
+  readonly context: Pick<WorkerContext, "database" | "cluster" | "clock">;
   readonly caller: Caller;
   readonly deadlineMs: number;
 }
@@ -69,10 +69,12 @@ export async function boundsOfNewToken(
 
 /** Returns the oldest version at which a caller's stale read may be served. */
 export function staleSessionOf(reader: Pick<Reader, "context" | "caller">): number {
-  const { caller } = reader;
-  // A creation time that was imported may lie beyond the replayed data, or in a history that a promotion has abandoned.
-  if (caller.made?.lastDropVersion === undefined && mayBeImported(reader)) return 0;
-  return staleVersionMin(caller);
+  const { caller, caller: { made }, context: { cluster } } = reader;
+  if (made === undefined || made.lastDropVersion !== undefined) return staleVersionMin(caller);
+  // A creation time is not always a version that reads can reach. The issuer's clock may have been ahead, and an
+  // imported time may lie beyond the replayed data, or in a history that a promotion has abandoned.
+  const isReachable = made.createdAtMicros <= cluster.nowMicros() && !mayBeImported(reader);
+  return isReachable ? staleVersionMin(caller) : 0;
 }
 
 /** Returns the oldest version at which a caller's statistics may have been taken. */

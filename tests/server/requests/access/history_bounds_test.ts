@@ -35,16 +35,7 @@ const successions: Record<string, (root: Holder, old: Holder) => Promise<Holder>
   },
   "a drop, with a token of release 0.6.0": async (root) => {
     await root.drop("t/", "shop");
-    const { cluster } = root.served.cluster.member().node;
-    const run = cluster.run.bind(cluster);
-    cluster.run = (command, options) => {
-      if (command.kind !== "access" || command.change.step !== "create") {
-        return run(command, options);
-      }
-      const { lastDropVersion: _, ...token } = command.change.token;
-      return run({ kind: "access", change: { step: "create", token } }, options);
-    };
-    return await root.issue("new", shop);
+    return await issueAsEarlierRelease(root);
   },
   "a sign-up after a range delete": async (root, old) => {
     await old.must("DELETE /v1/kv?prefix=t/shop/");
@@ -54,6 +45,20 @@ const successions: Record<string, (root: Holder, old: Holder) => Promise<Holder>
   "a sign-up, from the first token": async (root, old) =>
     await (await successions["a sign-up after a range delete"](root, old)).issue("child", shop),
 };
+
+/** Issues a token without recorded bounds, on a node whose time may be ahead. */
+function issueAsEarlierRelease(root: Holder, aheadMicros = 0): Promise<Holder> {
+  const { cluster } = root.served.cluster.member().node;
+  const run = cluster.run.bind(cluster);
+  cluster.run = (command, options) => {
+    if (command.kind !== "access" || command.change.step !== "create") return run(command, options);
+    cluster.run = run;
+    const { lastDropVersion: _, ...made } = command.change.token;
+    const token = { ...made, createdAtMicros: made.createdAtMicros + aheadMicros };
+    return run({ kind: "access", change: { step: "create", token } }, options);
+  };
+  return root.issue("new", shop);
+}
 
 /** Writes the predecessor's keys. Returns a versionstamp before them, and one after. */
 async function fill(old: Holder): Promise<[string, string]> {
@@ -318,3 +323,19 @@ Deno.test("a rule by count shows a new token nothing behind a drop, also once th
   }
   for (const line of lines) doesNotMatch((await next.send(line)).text, traces);
 });
+
+for (const aheadMs of [0, 400, 3_600_000]) {
+  Deno.test(`a token of release 0.6.0 reads if its issuer's time was ${aheadMs} ms ahead`, async () => {
+    for (const open of [loneNode, unplacedCluster]) {
+      await using root = rootOf(await open());
+      await root.put("t/shop/bank", secret);
+      await root.drop("t/", "shop");
+      const old = await issueAsEarlierRelease(root, 1_000 * aheadMs);
+      const at = await old.put("t/shop/bank", 1);
+      equal(await old.must("GET /v1/kv/t/shop/bank?consistency=eventual"), 1);
+      equal(await old.must(`GET /v1/kv/t/shop/bank?at=${at}`), 1);
+      await old.must("GET /v1/kv?prefix=t/shop/&consistency=bounded");
+      doesNotMatch(JSON.stringify(await old.must("GET /v1/history/t/shop/bank")), traces);
+    }
+  });
+}
