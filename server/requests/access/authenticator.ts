@@ -36,7 +36,7 @@ import { TokenCatchUp } from "./catch_up.ts";
 import { type CachedLogin, isJwt, JwtCaller, JwtLogins, PendingLoginError } from "./jwt/logins.ts";
 import { refusal } from "./jwt/verifier.ts";
 import { Rights } from "./rights.ts";
-import { TokenExpiries } from "./token_expiries.ts";
+import { reportedDigest, TokenExpiries } from "./token_expiries.ts";
 import { derivedIdPrefix } from "./token_ids.ts";
 import { TokenUses } from "./token_uses.ts";
 import type { AccessToken } from "../../config/credentials.ts";
@@ -349,16 +349,18 @@ export class Authenticator {
 
   #noteUse(caller: Holder, nowMs: number): void {
     caller.noteAtMs = nowMs + lookMs;
-    const atMs = this.#context.cluster.nowMicros() / 1_000;
-    this.expiries.note(caller.digest, { atMs, isRejected: false });
+    this.#noteSecret(caller.digest, { isRejected: false });
   }
 
   /** Records a request with a secret that has no caller, if the cluster has issued it and not revoked it. */
   #noteRejection(digest = ""): void {
-    const isIssued = this.#tokens.withDigest(digest) !== undefined ||
-      this.#access?.endedTokens?.some(({ expired }) => expired?.digest === digest);
+    this.#noteSecret(digest, { isRejected: true });
+  }
+
+  #noteSecret(digest: string, { isRejected }: { readonly isRejected: boolean }): void {
+    const reported = this.#access && reportedDigest(this.#access, digest);
     const atMs = this.#context.cluster.nowMicros() / 1_000;
-    if (isIssued) this.expiries.note(digest, { atMs, isRejected: true });
+    if (reported !== undefined) this.expiries.note(reported, { atMs, isRejected });
   }
 
   #noteRejectedName(name: string): void {

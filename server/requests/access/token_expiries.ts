@@ -37,6 +37,17 @@ const idleMsMax = 25 * 3_600_000;
 const oldSecretIdleMs = 60_000;
 const rejectedIdleMsMax = 300_000;
 
+/** Returns the digest under which the uses of an issued secret count: the attempts of a creation share one. */
+export function reportedDigest(
+  { tokens, endedTokens = [] }: KnownTokens,
+  digest: string,
+): string | undefined {
+  const token = tokens.withDigest(digest);
+  const secrets = token ? [token, token.old] : endedTokens.map(({ expired }) => expired);
+  return secrets.find((one) => one?.digest === digest || one?.otherDigests?.includes(digest))
+    ?.digest;
+}
+
 /** Yields all secrets with an expiry time. Revoked ones are not among them. */
 function* timedSecrets({ tokens, endedTokens = [] }: KnownTokens): Generator<TimedSecret> {
   for (const token of tokens) {

@@ -244,13 +244,17 @@ export function withTokens(
   const ended = tokens.changesSince(state.tokens)
     .flatMap(({ before, after }) => before && !after ? [before] : [])
     .map((token): EndedToken => {
-      const { id, name, makers, digest, rights, expiresAtMicros: atMicros = Infinity } = token;
+      const { id, name, makers, digest, otherDigests, rights } = token;
+      const atMicros = token.expiresAtMicros ?? Infinity;
       const fromMicros = token.renewedAtMicros ?? token.createdAtMicros;
       return {
         id,
         name,
         makers,
-        ...atMicros <= nowMicros && { expired: { digest, rights, fromMicros, atMicros } },
+        ...atMicros <= nowMicros &&
+          {
+            expired: { digest, ...otherDigests && { otherDigests }, rights, fromMicros, atMicros },
+          },
       };
     });
   if (ended.length === 0) return { ...state, tokens };

@@ -65,6 +65,7 @@ export interface EndedToken extends Pick<MadeToken, "id" | "name" | "makers"> {
   /** Lets a node recognize a client that still uses an expired token. From protocol 20. */
   readonly expired?: {
     readonly digest: string;
+    readonly otherDigests?: readonly string[];
     /** They decide who may revoke it, which removes this record. */
     readonly rights: readonly Right[];
     readonly fromMicros: number;

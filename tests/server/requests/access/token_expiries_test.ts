@@ -4,6 +4,8 @@ import { TokenExpiries } from "../../../../server/requests/access/token_expiries
 import type { ClusterProblem } from "../../../../server/api/routes/monitoring/overview_problems.ts";
 import { emptyAccess, withAccess } from "../../../../sharding/cluster/state/access_state.ts";
 import { harness, idleNode, problem } from "../../../support/server/harness.ts";
+import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
+import { Holder, rootOf, tokenBody } from "./tenant_fixture.ts";
 
 const path = "/v1/admin/tokens";
 const [minuteMs, hourMs, dayMs] = [60_000, 3_600_000, 86_400_000];
@@ -207,3 +209,34 @@ Deno.test("A cascading revocation, or another rotation, ends the problem of an e
   await h.json("r", "DELETE", `${path}/${admin.id}?made=true`);
   deepEqual([await h.use(child.token), await h.codes()], [401, []]);
 });
+
+for (const held of [0, 1]) {
+  Deno.test(`The end of the secret of attempt ${held + 1} of a creation is reported`, async () => {
+    await using root = rootOf(await loneNode());
+    const line = `POST ${path}`;
+    const retried = async (name: string, terms = {}): Promise<Holder> => {
+      const body = tokenBody(name, { [`${name}/`]: "read" }, terms);
+      const attempt = () => root.send(line, body, { headers: { "idempotency-key": name } });
+      const { token, id } = [await attempt(), await attempt()][held].body;
+      return new Holder(root.served, token, id);
+    };
+    const reported = async (holder: Holder): Promise<[number, string[]]> => {
+      const { status } = await holder.send("GET /v1/token");
+      const problems: ClusterProblem[] = (await root.must("GET /v1/overview")).problems;
+      return [status, problems.map(({ code }) => code).filter((code) => code.startsWith("token"))];
+    };
+    const rotated = await retried("mail");
+    await root.must(`${line}/${rotated.id}/rotate`, { keepOld: "5s" });
+    await root.served.cluster.run(7_000);
+    deepEqual(await reported(rotated), [401, ["token_expired"]]);
+    await root.must(`DELETE ${path}/${rotated.id}`);
+    deepEqual(await reported(rotated), [401, []]);
+
+    const timed = await retried("shop", { ttl: "1m" });
+    equal((await timed.send("GET /v1/token")).status, 200);
+    await root.served.cluster.run(62_000);
+    // This removes the expired token from the table.
+    await root.issue("other", { "other/": "read" });
+    deepEqual(await reported(timed), [401, ["token_expired"]]);
+  });
+}
