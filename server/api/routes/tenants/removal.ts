@@ -11,6 +11,7 @@ import {
   type AccessChange,
   type Command,
   type Database,
+  type Drop,
   type MadeToken,
   ShardError,
 } from "../../../node/mod.ts";
@@ -74,10 +75,18 @@ export class TenantRemover {
     if (exchange.context.node.protocol() >= 20) {
       await changeAccess(exchange, { step: "removal", digest: removalDigest(prefix, version) });
     }
+    const isOvertaken = reservation !== undefined && await hasSignUp(exchange, { prefix, version });
     if (reservation !== undefined) {
       await changeAccess(exchange, { step: "revoke", id: reservation, withMade: false });
     }
-    return { tokens, version, leaseCount: await revokeLeases(exchange, ids), missingNodes };
+    const leaseCount = await revokeLeases(exchange, ids);
+    if (!isOvertaken) return { tokens, version, leaseCount, missingNodes };
+    const again = await this.remove(exchange, { ...plan, tokens: [], rules: [] });
+    return {
+      ...again,
+      tokens: tokens.concat(again.tokens),
+      leaseCount: leaseCount + again.leaseCount,
+    };
   }
 
   /** Waits for the writes that began with a token that has since ended. Returns the members that did not respond. */
@@ -132,6 +141,20 @@ async function reserveName(exchange: MainExchange, prefix: string): Promise<stri
   await changeAccess(exchange, { step: "create", token, isReservation: true });
   await cluster.refreshAccess({ deadlineMs });
   return id;
+}
+
+/**
+ * Tells whether a tenant has signed up before a drop, which may have taken its first writes. That happens if the
+ * reservation was revoked early, as by a concurrent removal.
+ */
+async function hasSignUp(
+  { context: { cluster }, deadlineMs }: MainExchange,
+  { prefix, version }: Drop,
+): Promise<boolean> {
+  await cluster.refreshAccess({ deadlineMs });
+  return cluster.access.tokens.within(prefix).some(({ claimedPrefix, historyFrom = 0 }) =>
+    claimedPrefix?.startsWith(prefix) && historyFrom < version
+  );
 }
 
 async function removeRule(

@@ -230,6 +230,36 @@ Deno.test("a removal revokes the token of a sign-up that came after its plan", a
   deepEqual(cluster.access.tokens.all.map(({ name }) => name), ["service"]);
 });
 
+for (const overlaps of [false, true]) {
+  const when = overlaps ? "while it runs" : "after it";
+  Deno.test(`a removal that is repeated ${when} leaves no tenant without its writes`, async () => {
+    await using all = await open({ names: ["a"] });
+    const { cluster, served, must } = all;
+    await served.grant("service", { "t/": "create" });
+    const [method, path] = ["DELETE", "/v1/admin/tenant?prefix=t/a/"];
+    let headers = {};
+    const succeed = async (send: typeof served.send): Promise<void> => {
+      equal((await send("root", { method, path })).status, 200);
+      headers = { authorization: `Bearer ${(await send("service", signUp)).body.token}` };
+      equal(
+        (await send("", { method: "PUT", path: "/v1/kv/t/a/1", body: 1, headers })).status,
+        200,
+      );
+    };
+    const { node: { database } } = cluster.member("a");
+    const run = database.run.bind(database);
+    database.run = async (...args) => {
+      database.run = run;
+      if (overlaps) await succeed(served.start.bind(served));
+      return await run(...args);
+    };
+    const { tokens } = (await must(`${method} ${path}`)).body;
+    if (!overlaps) await succeed(served.send.bind(served));
+    equal((await served.send("", { path: "/v1/kv/t/a/1", headers })).status, overlaps ? 401 : 200);
+    deepEqual(tokens.map(({ name }: { name: string }) => name), overlaps ? ["new"] : []);
+  });
+}
+
 Deno.test("no rule takes a mistyped wildcard literally", async () => {
   await using all = await open({ names: ["a"] });
   const rules = { "indexes?fields=a&": {}, "quotas?": { bytes: 1 }, "retention?": { versions: 1 } };
