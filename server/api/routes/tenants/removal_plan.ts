@@ -143,7 +143,8 @@ export async function checkEarlierRemoval(
   if (cluster.access.removals?.includes(removalDigest(prefix, version))) return;
   const advice = versions.length > 0
     ? `its last removal was at ${versionstampText(Math.max(...versions))}`
-    : "unless the name has a new tenant, run `ankylo tenant remove --erase`";
+    : "run `ankylo tenant remove --erase`, or if the name has a new tenant, `ankylo vacuum` on " +
+      "each data node after the retention period of the removed keys";
   const message = `Cannot erase ${keyShown(prefix)}: this cluster knows no removal of it at that ` +
     `versionstamp; ${advice}`;
   throw new RequestError("invalid_request", message, {
