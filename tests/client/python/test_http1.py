@@ -7,12 +7,14 @@ import io
 import os
 import random
 import re
+import signal
+import time
 import unittest
 import weakref
 from types import SimpleNamespace
 
 from ankylo._transport.http1 import ProtocolError, ResponseReader, endpoint_of
-from node import IS_SWEEP
+from node import IS_SWEEP, PATIENCE
 
 CASE_COUNT = 100_000 if IS_SWEEP else 2000
 SEED = os.environ.get("ANKYLO_TEST_SEED", "1")
@@ -180,6 +182,42 @@ class Responses(unittest.TestCase):
             with self.assertRaises(BaseException) as caught:
                 Interrupted().feed(OK + b"a: b\r\n\r\n")
             self.assertIs(caught.exception, raised)
+
+    def test_a_signal_handlers_exception_passes_while_another_is_being_handled(self):
+        for callback in (
+            "on_message_begin",
+            "on_header",
+            "on_headers_complete",
+            "on_message_complete",
+        ):
+            for raised in (KeyboardInterrupt(), SystemExit(3), RuntimeError("a time limit")):
+
+                def fail(*_, raised=raised):
+                    raise raised
+
+                reader = type("Interrupted", (ResponseReader,), {callback: fail})()
+                try:
+                    raise KeyError("the caller's")
+                except KeyError:
+                    with self.assertRaises(BaseException) as caught:
+                        reader.feed(OK + b"content-length: 0\r\n\r\n")
+                self.assertIs(caught.exception, raised, callback)
+
+    def test_no_signal_is_lost_wherever_it_arrives(self):
+        def interrupt(*_):
+            raise KeyboardInterrupt
+
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, interrupt))
+        data = OK + b"a: b\r\n" * 5 + b"content-length: 2\r\n\r\nok"
+        for turn in range(300):
+            try:
+                raise KeyError("the caller's")
+            except KeyError:
+                with self.assertRaises(KeyboardInterrupt):
+                    deadline = time.monotonic() + PATIENCE
+                    signal.setitimer(signal.ITIMER_REAL, 0.0002 + turn / 1e6)
+                    while time.monotonic() < deadline:
+                        ResponseReader().feed(data)
 
     def test_an_exception_that_the_caller_is_handling_is_not_raised_again(self):
         empty = OK + b"content-length: 0\r\n\r\n"

@@ -1,8 +1,10 @@
 """Encodes HTTP/1.1 requests, and collects the responses that httptools parses. It has no I/O."""
 
+import _thread
 import functools
 import sys
 import zlib
+from collections.abc import Callable
 from typing import NamedTuple, NoReturn
 from urllib.parse import quote, urlsplit
 
@@ -164,11 +166,13 @@ class ResponseReader:
     def _parse(self, data: bytes) -> None:
         handled = sys.exc_info()[1]
         try:
-            self._parser.feed_data(data)
+            if handled is None:
+                self._parser.feed_data(data)
+            else:
+                _call_in_thread(functools.partial(self._parser.feed_data, data))
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             self.is_reusable = False
-            # What a signal handler raises during a callback becomes the error's context, unless
-            # Python replaces that with an exception that the caller is handling.
+            # What a signal handler raises during a callback becomes the error's context.
             raised = error.__context__
             if raised is not None and raised is not handled and not self._stop_reason:
                 raise raised from None
@@ -185,3 +189,38 @@ class ResponseReader:
         if self.is_done and not inflater.eof:
             raise ProtocolError("the compressed response is incomplete")
         return body
+
+
+def _call_in_thread(function: Callable[[], object]) -> None:
+    """Call a function where no exception is being handled.
+
+    Python would make that exception the context of httptools' error, in place of the only reference
+    to what a signal handler has raised in a callback. Ctrl-C in an `except` block would be lost.
+    """
+    errors: list[BaseException] = []
+    done = _thread.allocate_lock()
+
+    def run() -> None:
+        try:
+            function()
+        except BaseException as error:
+            errors.append(error)
+        finally:
+            done.release()
+
+    done.acquire()
+    try:
+        # An interrupt would leave the locks of `threading.Thread` in disorder.
+        _thread.start_new_thread(run, ())
+    except RuntimeError as error:
+        # Unless a signal handler has raised it, the process is exiting or has too many threads.
+        if "new thread" not in str(error):
+            raise
+        run()
+    done.acquire()
+    if errors:
+        context = errors[0].__context__
+        try:
+            raise errors[0]
+        finally:
+            errors.pop().__context__ = context
