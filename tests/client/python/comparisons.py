@@ -8,6 +8,7 @@ import dataclasses
 import enum
 import operator
 import random
+import re
 import sys
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
@@ -67,6 +68,7 @@ TYPES = {
     pydantic.NaiveDatetime: (moment, "order"),
     time | None: (lambda: moment().time().replace(tzinfo=zone()), ""),
     Decimal: (lambda: Decimal(magnitude()).scaleb(-draw.randint(0, 2)), ""),
+    int | Decimal: (lambda: draw.choice([int, int, Decimal])(abs(magnitude())), ""),
     Fraction: (lambda: Fraction(magnitude(), draw.randint(1, 9)), ""),
     timedelta: (lambda: timedelta(seconds=magnitude()), ""),
     IPv4Address: (lambda: IPv4Address(abs(magnitude())), ""),
@@ -130,10 +132,10 @@ def encoded(db, value):
     return db._connection.codec.field([value])["value"][0]
 
 
-def calls(db, prefix, field, values):
-    """Yield the kind of each call, a function that makes it, and Python's result."""
+def calls(prefix, field, values):
+    """Yield the kind of each call, a function of a client that makes it, and Python's result."""
 
-    def keys(**query):
+    def keys(db, **query):
         return [entry.key for entry in db.list(prefix, **query)]
 
     key, value = draw.choice(list(values.items()))
@@ -143,20 +145,20 @@ def calls(db, prefix, field, values):
         operand = int(operand) if is_number and draw.random() < 0.3 else operand
         condition = (field, sign, [operand, value] if sign == "in" else operand)
         matches = [one for one in values if test(values[one], condition[2])]
-        yield "where", lambda one=condition: keys(where=[one]), matches
+        yield "where", lambda db, one=condition: keys(db, where=[one]), matches
         if draw.random() < 0.3:
-            yield "where", lambda one=condition: holds(db, key, one), key in matches
+            yield "where", lambda db, one=condition: holds(db, key, one), key in matches
     ascending = sorted(values, key=values.get)
-    yield "order", lambda: keys(order=field), ascending
-    yield "order", lambda: keys(order=f"-{field}", limit=1), [max(values, key=values.get)]
+    yield "order", lambda db: keys(db, order=field), ascending
+    yield "order", lambda db: keys(db, order=f"-{field}", limit=1), [max(values, key=values.get)]
     rest = ascending[ascending.index(key) + 1 :]
-    yield "where", lambda: keys(order=field, after=[value, key]), rest
+    yield "where", lambda db: keys(db, order=field, after=[value, key]), rest
     counts = sorted(map(list(values.values()).count, set(values.values())))
-    yield "order", lambda: sorted(one.count for one in db.group(prefix, field)), counts
+    yield "order", lambda db: sorted(one.count for one in db.group(prefix, field)), counts
     if type(value) is not bool:
         for name, extreme in (("min", min), ("max", max)):
 
-            def is_extreme(name=name, extreme=extreme):
+            def is_extreme(db, name=name, extreme=extreme):
                 found = getattr(db.totals(prefix, **{name: field}), name)[field]
                 return found == encoded(db, extreme(values.values()))
 
@@ -164,27 +166,35 @@ def calls(db, prefix, field, values):
     if is_number:
         # The server adds the decimal digits that it was sent.
         total = sum(Fraction(str(one) if type(one) is float else one) for one in values.values())
-        expected = total if isinstance(value, int) else float(total)
-        yield "totals", lambda: db.totals(prefix, sum=field).sum[field], expected
+        expected = total if total.denominator == 1 and type(value) is not float else float(total)
+        yield "totals", lambda db: db.totals(prefix, sum=field).sum[field], expected
+
+
+def connect():
+    return ankylo.Client(URL, token=TOKEN, timeout=PATIENCE, encode=ankylo.to_json)
 
 
 def check(prefix, kind):
     generate, required = TYPES[kind]
     values = {f"{prefix}{number}": generate() for number in range(6)}
     document, field = document_maker(kind)
-    with ankylo.Client(URL, token=TOKEN, timeout=PATIENCE, encode=ankylo.to_json) as db:
-        try:
+    try:
+        with connect() as db:
             write(db, {key: document(value) for key, value in values.items()})
-        except ankylo.InvalidError:
-            assert not required, (kind, field)
-            return
-        for name, call, expected in calls(db, prefix, field, values):
-            try:
-                found = call()
-            except ankylo.InvalidError as error:
-                assert name not in required, (kind, name, error)
-            else:
-                assert found == expected, (kind, name, field, values, found, expected)
+    except ankylo.InvalidError:
+        assert not required, (kind, field)
+        return
+    # Strings that all look like numbers cannot be told from Decimals.
+    if kind is str and re.fullmatch(r"-?\d+(\.\d+)?", max(values.values())):
+        required = ""
+    for name, call, expected in calls(prefix, field, values):
+        try:
+            with connect() as db:
+                found = call(db)
+        except ankylo.InvalidError as error:
+            assert name not in required, (kind, name, error)
+        else:
+            assert found == expected, (kind, name, field, values, found, expected)
 
 
 for turn in range(ROUNDS):

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -14,11 +13,6 @@ from ankylo import InvalidError
 from node import FULL_PYTHON, IS_SWEEP, NodeTest, output_of
 
 
-@dataclass
-class Account:
-    balance: Decimal
-
-
 class Comparisons(NodeTest):
     def test_every_type_and_nesting_agrees_with_python_or_fails(self):
         seed, rounds = os.environ.get("ANKYLO_TEST_SEED", "1"), "40" if IS_SWEEP else "2"
@@ -27,28 +21,62 @@ class Comparisons(NodeTest):
         done = subprocess.run(command, env=env, capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, f"Seed {seed}: {done.stderr}")
 
-    def test_decode_reveals_the_decimals_that_another_client_wrote(self):
-        def decode(_key, value):
-            return Account(Decimal(value["balance"]))
+    def test_a_new_client_refuses_the_decimals_that_another_has_written(self):
+        for amounts in (["9.90", "100"], ["99", "100"], [1, 2, 3, "0.50"], [500, 600, "100"]):
+            self.db.delete_all(self.prefix)
+            for number, amount in enumerate(amounts):
+                self.db.set(f"{self.prefix}{number}", {"n": amount, "m": amount, "rank": 1})
+            key, both = f"{self.prefix}{len(amounts) - 1}", [("n", ">", 0), ("m", ">", 0)]
+            for call in (
+                lambda db: db.page(self.prefix, order="-n", limit=1),
+                lambda db: db.page(self.prefix, order="n", limit=1),
+                lambda db: db.page(self.prefix, order="rank,n", limit=1),
+                lambda db, both=both: db.page(self.prefix, where=iter(both), reverse=True, limit=1),
+                lambda db, both=both: list(db.list(self.prefix, where=both, order="-rank")),
+                lambda db: db.count(
+                    self.prefix, where=[{"or": [("n", "in", [100]), ("a", "=", 1)]}]
+                ),
+                lambda db: db.transaction(lambda tx: tx.list(self.prefix, order="n")),
+                lambda db: db.totals(self.prefix, sum="n"),
+                lambda db: db.totals(self.prefix, min="n"),
+                lambda db: db.group(self.prefix, "n"),
+                lambda db: db.group(self.prefix, "rank", avg="n"),
+                lambda db, key=key: db.atomic().check_value(key, [("n", ">", 0)]).commit(),
+                lambda db, key=key: db.atomic().check_value(key, [("n", "!=", 100)]).commit(),
+            ):
+                with self.assertRaisesRegex(InvalidError, "Cannot compare 'n', which holds text"):
+                    call(self.connect(encode=ankylo.to_json))
 
-        amounts = ("9.90", "100")
-        self.db.set_many({f"{self.prefix}{one}": {"balance": one} for one in amounts})
-        for call in (
-            lambda db: db.page(self.prefix, order="-balance", limit=1),
-            lambda db: db.transaction(lambda tx: tx.list(self.prefix, order="balance")),
-            lambda db: db.totals(self.prefix, sum="balance"),
-            lambda db: db.totals(self.prefix, max="balance"),
-            lambda db: db.group(self.prefix, "absent", avg="balance"),
-        ):
-            with self.assertRaisesRegex(InvalidError, "'-?balance', which is a Decimal"):
-                call(self.connect(encode=ankylo.to_json, decode=decode))
+    def test_a_list_fails_at_a_decimal_on_a_later_page(self):
+        keys, db = self.fill(250), self.connect(encode=ankylo.to_json)
+        db.set(keys[-1], {"n": Decimal(7)})
+        query = {"prefix": self.prefix, "where": [("n", ">=", 0)]}
+        self.assertEqual(len(list(db.list(**query, limit=200))), 200)
+        self.assertRaises(InvalidError, list, db.list(**query))
+
+    def test_codes_titles_and_numbers_are_sorted_without_a_warning(self):
+        rows = [("1010", "1984", 9), ("8010", "300", 10), ("9020", "Emma", 100)]
+        for code, title, number in rows:
+            self.db.set(f"{self.prefix}{code}", {"zip": code, "title": title, "n": number})
+        db = self.connect(encode=ankylo.to_json)
+        with self.assertNoLogs("ankylo"):
+            for order in ("zip", "title", "n", "/1,n"):
+                page = db.page(self.prefix, where=[("n", ">", 0)], order=order, limit=2)
+                self.assertEqual([one.value["n"] for one in page.entries], [9, 10])
+                [last] = db.page(self.prefix, order=order, after=page.after).entries
+                self.assertEqual(last.value["n"], 100)
+        self.assertEqual(len(db.group(self.prefix, "zip")), 3)
+        check = db.atomic().check_value(f"{self.prefix}1010", [("n", ">", 9)])
+        self.assertRaises(ankylo.ConflictError, check.commit)
 
     def test_other_fields_and_folders_and_text_are_still_compared(self):
         db, rates = self.connect(encode=ankylo.to_json), Enum("Rate", {"LOW": Decimal("0.1")})
         euros, cents = f"{self.key}/euros/", f"{self.key}/cents/"
-        db.set(f"{euros}a", {"n": Decimal("9.90"), "zip": "9", "a.b": Decimal(1), "r": rates.LOW})
+        db.set(
+            f"{euros}a", {"n": Decimal("9.90"), "zip": "9", "a.b": Decimal("1.5"), "r": rates.LOW}
+        )
         db.set(f"{euros}z", {"n": Decimal(1), "zip": "1"})
-        db.set_many({f"{cents}a": {"n": 990}, f"{cents}b": Decimal(1), f"{cents}c": 1})
+        db.set_many({f"{cents}a": {"n": 990}, f"{cents}b": Decimal("1.5"), f"{cents}c": 1})
         for query in (
             {"prefix": cents, "order": "n", "where": [("n", ">", 0)]},
             {"prefix": euros, "order": "zip,a.b,nocase(n)", "where": [("n", "=", "9.90")]},

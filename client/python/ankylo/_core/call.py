@@ -70,6 +70,8 @@ class Request:
     expects: str | None
     body: Json | bytes = b""
     is_write: bool = False
+    # Whether the client has made up the query, so that its warnings would mislead.
+    hides_warnings: bool = False
     # Whether any replica may respond, also that of a standby.
     is_stale: bool = False
     # Sending the same request again reveals the outcome of a write.
@@ -371,7 +373,7 @@ class Call:
         if self._write:
             self._write.received(headers)
         connection.saw(headers.get("ankylo-session", ""))
-        if "ankylo-warning" in headers:
+        if "ankylo-warning" in headers and not self._request.hides_warnings:
             connection.warn(headers["ankylo-warning"])
 
     def _accepts(self, role: str, status: int) -> bool:

@@ -2,8 +2,8 @@
 
 import dataclasses
 import warnings
-from collections.abc import Mapping, Sequence
-from contextlib import AsyncExitStack
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import zip_longest
@@ -18,7 +18,7 @@ from .delivery import Delivery, Job
 from .errors import AnkyloError, GoneError, InvalidError, UnavailableError
 from .failures import kind_of, traits_of
 from .queues import JobState
-from .text_fields import Scope, Use
+from .text_fields import Selection, holds_wrongly, uses_of
 from .values import Codec, Condition
 from .wire import Json, duration_text, filled, flag, present, text
 
@@ -55,16 +55,12 @@ def set_mutation(
     return {"op": "set", "key": text(key), **value, **options}
 
 
-def _names_in(pointer: object) -> list[str]:
-    """Return the names in a JSON Pointer, without the `-` that stands for the end of an array."""
-    names = str(pointer).split("/")[1:]
-    return [name.replace("~1", "/").replace("~0", "~") for name in names if name != "-"]
-
-
 class Commit:
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
         self.checks: list[Json] = []
+        # The key and conditions of each `check_value`, by its position among the checks.
+        self.value_checks: dict[int, tuple[str, Sequence[Condition]]] = {}
         self.mutations: list[Json] = []
         self.last_writes: dict[str, Json] = {}
         # The position of each acknowledgment among the mutations.
@@ -92,6 +88,9 @@ class Commit:
         body = present(checks=[*self.checks, *more_checks], mutations=self.mutations)
         request = Request("POST", "/v1/txn", "versionstamp", body, is_write=bool(self.mutations))
         try:
+            for position, (_, where) in self.value_checks.items():
+                if holds_wrongly(where, self.connection.codec):
+                    await self._require_types(position, limits)
             async with AsyncExitStack() as stack:
                 # A fixed order keeps two commits from deadlocking.
                 for delivery in sorted(self.acks, key=id):
@@ -104,12 +103,22 @@ class Commit:
                     delivery.settle()
         except BaseException as error:
             self._note_failure(error)
+            failed = error.problem.get("failedChecks", ()) if isinstance(error, AnkyloError) else ()
+            for position in self.value_checks.keys() & failed:
+                # The conflict is certain, even if this read fails.
+                with suppress(UnavailableError):
+                    await self._require_types(position, limits)
             raise
         results, added, cancelled = (done.get(one, []) for one in ("results", "added", "cancelled"))
         # A job of a queue whose name is too long for IDs has only the name of its key.
         ids = zip_longest(done.get("jobIds", ()), done.get("ids", ()))
         job_ids = [job_id or name for job_id, name in ids]
         return CommitResult(done["versionstamp"], results, added, cancelled, job_ids)
+
+    async def _require_types(self, position: int, limits: Limits) -> None:
+        key, where = self.value_checks[position]
+        selection = Selection(self.connection, {"start": key, "end": key + "\0"}, (), limits)
+        await selection.require(uses_of(where, self.connection.codec))
 
     def _note_failure(self, error: BaseException) -> None:
         is_result = traits_of(error).remedy == "none" or kind_of(error) == "forbidden"
@@ -140,16 +149,15 @@ class Writes:
 
     def check_value(self: Self, key: str, where: Sequence[Condition]) -> Self:
         """Require that a key exists, and that its value meets all conditions."""
-        uses: list[tuple[Use, str]] = []
-        if not (conditions := self._codec.conditions(where, uses)):
+        where = list(where) if isinstance(where, Iterator) else where
+        if not (conditions := self._codec.conditions(where)):
             raise InvalidError(
                 "Invalid where: it is empty. Pass a condition, or use check_exists()"
             )
-        scope = Scope(text(key), end=key + "\0")
-        for use, name in uses:
-            if refusal := self._codec.text_fields.refusal(use, name, scope):
-                raise refusal
-        return self._check(key=key, where=conditions)
+        self._check(key=text(key), where=conditions)
+        if self._codec.encode:
+            self._commit.value_checks[len(self._commit.checks) - 1] = key, list(where)
+        return self
 
     def fence(self: Self, held: Held) -> Self:
         """Require that a lock or a lease is still held. Otherwise the commit raises GoneError."""
@@ -172,7 +180,7 @@ class Writes:
     ) -> Self:
         """Store a string, bytes or a JSON value. A failed condition raises ConflictError."""
         mutation = set_mutation(
-            key, self._codec.field(value, text(key)), ttl=ttl, keep_ttl=keep_ttl, lease=lease
+            key, self._codec.field(value), ttl=ttl, keep_ttl=keep_ttl, lease=lease
         )
         if flag(if_absent, "if_absent"):
             if if_version is not ...:
@@ -191,7 +199,7 @@ class Writes:
     ) -> Self:
         """Change fields of a document, which must exist unless `upsert`. None removes a field."""
         options = present(upsert=flag(upsert, "upsert"), ttl=duration_text(ttl))
-        fields = self._codec.field(changes, text(key)) | options
+        fields = self._codec.field(changes) | options
         if not isinstance(fields.get("value"), dict):
             raise InvalidError("Invalid changes: expected a dictionary. Use set() or patch()")
         return self._if_version(key, if_version)._mutate(op="merge", key=text(key), **fields)
@@ -206,9 +214,6 @@ class Writes:
     ) -> Self:
         """Apply a JSON Patch (RFC 6902) to a document."""
         fields = self._codec.field(operations) | present(ttl=duration_text(ttl))
-        for one in operations if isinstance(operations, list | tuple) else ():
-            if isinstance(one, Mapping) and one.get("op") != "test":
-                self._codec.note_types(text(key), one.get("value"), _names_in(one.get("path")))
         return self._if_version(key, if_version)._mutate(op="patch", key=text(key), **fields)
 
     def delete(self: Self, key: str) -> Self:

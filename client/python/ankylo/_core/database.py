@@ -120,7 +120,7 @@ class Database:
         if flag(if_absent, "if_absent") or if_version is not ...:
             options.update(if_absent=if_absent, if_version=if_version)
             return (await self.atomic().set(key, value, **options).commit()).version
-        mutation = set_mutation(key, self._connection.codec.field(value, text(key)), **options)
+        mutation = set_mutation(key, self._connection.codec.field(value), **options)
         return str((await self._key_calls.run(mutation))["versionstamp"])
 
     async def set_many(

@@ -13,20 +13,11 @@ from collections.abc import Iterator, Mapping
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum
-from numbers import Number
 from typing import Any
 from uuid import UUID
 
-from .text_fields import UNORDERED_TYPES
-
 _MASK = "*" * 10
 _SHARED_TYPES = (date, time, Decimal, UUID, Enum)
-
-
-class ModelText(str):
-    """Text that a model has made of an object, which may compare differently than the object."""
-
-    source: object
 
 
 def fields_of(model: Any) -> Any:
@@ -36,34 +27,25 @@ def fields_of(model: Any) -> Any:
     except TypeError:
         # A set of models cannot be dumped as a set of dictionaries.
         original = _taken_apart(model)
-    return _restored(original, dumped, model)
+    return _restored(original, dumped)
 
 
-def _restored(original: Any, dumped: Any, source: Any) -> Any:
-    """Return `dumped` with the original parts, unless a custom serializer has changed them.
-
-    `original` is a part of the model's dump as objects, and `source` that part of the model itself.
-    """
-    source = _without_root(source)
+def _restored(original: Any, dumped: Any) -> Any:
+    """Return `dumped` with the original parts, unless a custom serializer has changed them."""
     if isinstance(original, Iterator):
         # The dump has used it up, so a repeated write would store an empty list.
         return original
     if isinstance(original, dict) and isinstance(dumped, dict):
         if not all(isinstance(name, str) for name in original):
             return original
-        sources = _members_of(source) or {}
-        return {
-            name: _restored(original.get(name), one, sources.get(name))
-            for name, one in dumped.items()
-        }
+        return {name: _restored(original.get(name), one) for name, one in dumped.items()}
     if isinstance(original, set | frozenset) and isinstance(dumped, list):
         members = {repr(_default_form(one)): one for one in original}
-        return [_restored(members.get(repr(one)), one, None) for one in dumped]
+        return [_restored(members.get(repr(one)), one) for one in dumped]
     if isinstance(original, list | tuple | deque) and isinstance(dumped, list):
         if len(original) != len(dumped):
             return dumped
-        is_parallel = isinstance(source, list | tuple | deque) and len(source) == len(dumped)
-        return list(map(_restored, original, dumped, source if is_parallel else original))
+        return list(map(_restored, original, dumped))
     if isinstance(original, float) and not math.isfinite(original) and dumped is None:
         return original
     is_shared = isinstance(original, _SHARED_TYPES) and dumped is not None
@@ -71,23 +53,16 @@ def _restored(original: Any, dumped: Any, source: Any) -> Any:
         return original
     if hasattr(original, "get_secret_value") and dumped in (str(original), _MASK):
         return original
-    source = original if source is None else source
-    if isinstance(dumped, str) and isinstance(source, (*_SHARED_TYPES, *UNORDERED_TYPES, Number)):
-        dumped = ModelText(dumped)
-        dumped.source = source
     return dumped
 
 
 def _taken_apart(source: Any) -> Any:
-    source = _without_root(source)
+    if getattr(source, "__pydantic_root_model__", False):
+        return _taken_apart(source.root)
     if isinstance(source, list | tuple | deque | set | frozenset):
         return list(map(_taken_apart, source))
     members = _members_of(source)
     return source if members is None else {name: _taken_apart(one) for name, one in members.items()}
-
-
-def _without_root(source: Any) -> Any:
-    return source.root if getattr(source, "__pydantic_root_model__", False) else source
 
 
 def _members_of(source: Any) -> Mapping[str, object] | None:

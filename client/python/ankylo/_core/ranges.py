@@ -1,15 +1,27 @@
 """Lists, queries and deletions of ranges. All pages of a list show the same version."""
 
+import json
 import math
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from .call import Limits, Request, send
 from .connection import Connection
 from .errors import InvalidError
-from .text_fields import Scope, Use
+from .text_fields import Selection, Use, uses_of
 from .values import Codec, Condition, Entry, Position
-from .wire import Json, Moment, filled, flag, moment_text, path_of, present, split_fields, text
+from .wire import (
+    Json,
+    Moment,
+    filled,
+    flag,
+    is_utf8,
+    moment_text,
+    path_of,
+    present,
+    split_fields,
+    text,
+)
 
 _DELETE_COUNT_MAX = 10_000
 
@@ -44,6 +56,10 @@ class Query:
     # The version of the entries, once a page was read.
     version: str = field(default="", init=False)
 
+    def __post_init__(self) -> None:
+        if isinstance(self.where, Iterator):
+            self.where = list(self.where)
+
     def bounds(self) -> Json:
         bounds = {"prefix": self.prefix, **present(start=self.start, end=self.end)}
         # Every key is at or after an empty prefix or start, but none is before an empty end.
@@ -51,55 +67,67 @@ class Query:
             name: (filled if name == "end" else text)(one, name) for name, one in bounds.items()
         }
 
-    async def parameters(self, limits: Limits | None = None) -> Json:
-        uses: list[tuple[Use, str]] = []
-        where = self._connection.codec.conditions(self.where, uses)
+    def parameters(self) -> Json:
+        where = self._connection.codec.conditions(self.where)
         order = None if self.order is None else filled(self.order, "order")
         reverse, at = flag(self.reverse, "reverse"), moment_text(self.at)
         after = None if self.after is None else self._connection.codec.position(self.after)
-        for use, name in uses:
-            await self._require(use, name, limits)
-        await self.require_order(order or "", limits)
         return self.bounds() | present(
             where=where, order=order, reverse=reverse, at=at, after=after
         )
 
-    async def require_order(self, fields: str, limits: Limits | None = None) -> None:
-        for name in split_fields(fields):
-            await self._require("order", name.removeprefix("-"), limits)
-
-    async def _require(self, use: Use, name: str, limits: Limits | None) -> None:
-        """Refuse a use that a field's text has lost, unless the range no longer has such text."""
-        known, scope = self._connection.codec.text_fields, Scope(**self.bounds())
-        if not (refusal := known.refusal(use, name, scope)):
+    async def require_types(
+        self,
+        uses: Sequence[tuple[Use, str]] = (),
+        limits: Limits | None = None,
+        page: Page | None = None,
+    ) -> None:
+        """Refuse a result that has compared the text of a type. Read no further than a page has."""
+        codec = self._connection.codec
+        if not codec.encode:
             return
-        query = self.bounds() | {"where": f'{name}>=""', "at": moment_text(self.at)}
-        request = Request("GET", path_of("kv", **query, keys_only=True, limit=1), "entries")
-        try:
-            found = await send(self._connection, request, limits)
-        except InvalidError as error:
-            raise refusal from error
-        if found["entries"] or found["cursor"]:
-            raise refusal
-        if self.at is None:
-            known.forget(name, scope)
+        bounds, where = self.bounds() | present(at=moment_text(self.at)), list(self.where)
+        uses, names = [*uses, *uses_of(where, codec)], split_fields(self.order or "")
+        last = page.entries[-1].key if page and page.cursor and page.entries else ""
+        extent: list[Condition] = []
+        if names:
+            first, *others = [name.removeprefix("-") for name in names]
+            # Text anywhere in the first field could belong on this page.
+            leading = [one for one in uses if one[1] == first] + [("order", first)]
+            await Selection(self._connection, bounds, where, limits).require(leading)
+            uses = [one for one in uses if one[1] != first] + [("order", one) for one in others]
+            signs = (">=", "<=") if names[0] == first else ("<=", ">=")
+            start = None if self.after is None else codec.position(self.after)
+            ends = (start, page.after if page and last else None)
+            for sign, position in zip(signs, ends, strict=True):
+                # The server has accepted the position, so it is a JSON array.
+                if position and (value := json.loads(position)[0]) is not None:
+                    extent.append((first, sign, value))
+        elif last and is_utf8(last):
+            bounds |= {"start": last} if self.reverse else {"end": last + "\0"}
+        await Selection(self._connection, bounds, where, limits, extent).require(uses)
 
     async def page(self, cursor: str | None) -> Page:
         """A cursor may come from a user, so the server compares it with the range."""
         position = None if cursor is None else filled(cursor, "cursor")
-        query = await self.parameters()
-        return await self._read({**query, "limit": self.limit, "cursor": position})
+        page = await self._read({**self.parameters(), "limit": self.limit, "cursor": position})
+        if not (cursor and page.cursor):
+            await self.require_types(page=page)
+        return page
 
     async def run(
         self, limits: Limits | None = None, codec: Codec | None = None
     ) -> AsyncGenerator[Entry, None]:
-        left, query = math.inf if self.limit is None else self.limit, await self.parameters(limits)
+        left, query = math.inf if self.limit is None else self.limit, self.parameters()
         size = 100
         while left != 0:
             query["limit"] = min(left, size)
             # Without an index, every page of a sorted list reads all matches again.
             size = min(10 * size, 10_000 if self.order else 1000)
             page = await self._read(query, limits, codec)
+            # A check covers all pages so far, so one for each page would take quadratic time.
+            if "cursor" not in query or not page.cursor or len(page.entries) == left:
+                await self.require_types((), limits, page)
             self.version = page.version
             for entry in page.entries:
                 yield entry
@@ -114,11 +142,6 @@ class Query:
         request = Request("GET", path_of("kv", **query), "entries")
         page, codec = await send(self._connection, request, limits), codec or self._connection.codec
         entries = [codec.entry(found) for found in page["entries"]]
-        if self.order and codec.decode:
-            # Text sorts after numbers, so a page with both has some at one of its ends.
-            for entry in entries[:1] + entries[-1:]:
-                codec.note_types(entry.key, entry.value)
-            await self.require_order(self.order, limits)
         return Page(entries, page["cursor"], page["versionstamp"], page.get("after"))
 
 

@@ -1,110 +1,156 @@
-"""The fields whose stored text the server would compare differently than Python its values.
+"""Refuses to compare a field whose text may stand for a type with another order.
 
 Stored JSON names no types, so the server cannot tell `Decimal("9.90")` from the string "9.90". A
-client can, once it has encoded or decoded such a value, and then refuses to compare that field.
+client with `encode` therefore reads the greatest text of each field that a call compares, and
+judges by its form. Text sorts after numbers, and letters after digits, so that one value shows both
+a Decimal among integers, and that a field of titles is text although one of them is "1984".
 """
 
-import json
 import re
-from collections.abc import Iterable
-from datetime import datetime, time, timedelta
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from ipaddress import ip_interface
+from itertools import chain
 from numbers import Number
-from os.path import commonprefix
-from typing import Literal, NamedTuple
+from typing import Any, Literal
 
+from .call import Limits, Request, send
+from .connection import Connection
 from .errors import InvalidError
+from .values import Codec, Condition
+from .wire import Json, path_of, time_of
 
-# Their text is the same for equal values, but has another order.
-UNORDERED_TYPES = (timedelta, IPv4Address, IPv4Network, IPv6Address, IPv6Network)
-_EXAMPLE_COUNT_MAX = 3000
-_SEGMENT = re.compile(r'"(?:\\.|[^"\\])*"|[^."]+')
+Use = Literal["order", "number", "time"]
+"""A sort, group or extreme; a sum or a condition with a number; a condition with a datetime."""
 
-Use = Literal["order", "equality", "comparison"]
-"""Sorting and totals, a test for equality with an encoded object, or any other typed condition."""
-
-
-class Scope(NamedTuple):
-    """The keys that a call compares."""
-
-    prefix: str
-    start: str | None = None
-    end: str | None = None
-
-    def has(self, key: str) -> bool:
-        is_before_end = self.end is None or key < self.end
-        return key.startswith(self.prefix) and key >= (self.start or "") and is_before_end
-
-    def is_beside(self, key: str) -> bool:
-        """Return whether its keys are in the folder of this one, and so probably of one kind."""
-        folder = _folder_of(self.prefix or commonprefix([self.start or "", self.end or ""]))
-        return folder != "" and folder == _folder_of(key)
+_NUMBER = re.compile(r"-?([0-9]+([./][0-9]+)?(E[+-][0-9]+)?|Infinity|NaN)")
+_DURATION = re.compile(r"-?P(?=.*[0-9])([0-9]+Y)?([0-9]+D)?(T([0-9.]+[HMS])+)?")
+_CLOCK = r"\d\d:\d\d:\d\d(\.\d+)?"
+_OFFSET = r"[+-]\d\d:\d\d(:\d\d)?"
+_DATETIME = re.compile(rf"\d{{4}}-\d\d-\d\d[T ]{_CLOCK}(Z|{_OFFSET})?")
+_LOCAL_TIME = re.compile(rf"{_CLOCK}(Z|{_OFFSET})|[\d-]{{10}}[T ]{_CLOCK}(?!\+00:00$){_OFFSET}")
+# A key's segments and the results of nocase() are always text.
+_TEXT_ONLY = ("/", "nocase(")
 
 
-def order_loss(value: object, text: str) -> str | None:
-    """Return why an object's text does not sort as the object does, and the remedy."""
-    if isinstance(value, Number):
+@dataclass(frozen=True)
+class Selection:
+    """The entries that a call compares."""
+
+    connection: Connection
+    # The parameters that give the range, and its version.
+    bounds: Json
+    where: Sequence[Condition]
+    limits: Limits | None = None
+    # Conditions that leave out what sorts before or after a page.
+    extent: Sequence[Condition] = ()
+
+    async def require(self, uses: Iterable[tuple[Use, str]]) -> None:
+        """Raise InvalidError if the text of a field does not allow its use."""
+        codec = self.connection.codec
+        for use, field in dict.fromkeys(uses) if codec.encode else ():
+            if field.startswith(_TEXT_ONLY):
+                continue
+            query = {"order": f"-{field}", "select": field, "limit": 1}
+            found = await self._read((field, ">=", ""), "entries", query)
+            text = max(_texts_in([entry.get("value") for entry in found]), default="")
+            reason = _time_loss(text, codec) if use == "time" else _order_loss(text)
+            if not reason or (use == "order" and text.isdigit() and await self._is_code(field)):
+                continue
+            raise InvalidError(
+                f"Cannot compare {field!r}, which holds text such as {text!r}: {reason}. To "
+                "compare it as text, use a str operand, nocase(), or a client without encode"
+            )
+
+    async def _is_code(self, field: str) -> bool:
+        """Return whether digits sort alike as text and as numbers, as postal codes do."""
+        groups = await self._read((field, "is not", None), "groups", {"group": field})
+        values = [one["value"] for one in groups]
+        if any(isinstance(one, str) and not _NUMBER.fullmatch(one) for one in values):
+            return True
+        are_digits = all(isinstance(one, str) and one.isdigit() for one in values)
+        return are_digits and len(set(map(len, values))) == 1
+
+    async def _read(self, test: tuple[str, str, Any], part: str, query: Json) -> Any:
+        """Query the entries that pass a test, and could match if their text had its type."""
+        codec = self.connection.codec
+        where = [*(_widened(one, test[0], codec) for one in self.where), *self.extent, test]
+        texts = list(dict.fromkeys(codec.conditions(where)))
+        path = path_of("kv", **self.bounds, where=texts, **query)
+        # The further conditions may exceed a limit of queries.
+        with suppress(InvalidError):
+            request = Request("GET", path, part, hides_warnings=True)
+            return (await send(self.connection, request, self.limits))[part]
+        return []
+
+
+def uses_of(where: Iterable[Condition], codec: Codec) -> Iterator[tuple[Use, str]]:
+    """Yield what valid conditions need of their fields. A `str` operand compares text."""
+    for condition in where:
+        if isinstance(condition, Mapping):
+            yield from uses_of(chain(*condition.values()), codec)
+            continue
+        field, _, operand = condition
+        for one in operand if isinstance(operand, list | tuple | set | frozenset) else [operand]:
+            encoded = codec.field([one])["value"][0]
+            if isinstance(encoded, Number) and not isinstance(encoded, bool):
+                yield "number", field
+            elif isinstance(one, datetime):
+                yield "time", field
+
+
+def holds_wrongly(where: Iterable[Condition], codec: Codec) -> bool:
+    """Return whether text could meet conditions that its type would not. It equals no number."""
+    return any(
+        holds_wrongly(chain(*one.values()), codec)
+        if isinstance(one, Mapping)
+        else any(use == "time" or one[1] == "!=" for use, _ in uses_of([one], codec))
+        for one in where
+    )
+
+
+def _widened(condition: Condition, field: str, codec: Codec) -> Condition:
+    """Return a condition that also matches the text of the fields that it compares with a type."""
+    if isinstance(condition, Mapping):
+        [(word, parts)] = condition.items()
+        return {word: [_widened(one, field, codec) for one in parts]}
+    uses, name = {use for use, _ in uses_of([condition], codec)}, condition[0]
+    if uses and name == field:
+        return name, "is not", None
+    return {"or": [condition, (name, ">=", "")]} if "number" in uses else condition
+
+
+def _texts_in(value: object) -> Iterator[str]:
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, dict | list):
+        for one in value.values() if isinstance(value, dict) else value:
+            yield from _texts_in(one)
+
+
+def _order_loss(text: str) -> str | None:
+    if _NUMBER.fullmatch(text):
         return "as text, 9.90 is above 100 and differs from 9.9. Store integers, such as cents"
-    if isinstance(value, UNORDERED_TYPES):
+    if _DURATION.fullmatch(text) or _is_address(text):
         return "as text, 9 is above 10. Store a number"
-    is_local = isinstance(value, datetime | time) and value.utcoffset()
-    if is_local and re.search(r"[+-](?!00:?00)\d\d:?\d\d(:\d\d)?$", text):
-        return "as text, it does not sort by its time zone. Store it in UTC"
+    if _LOCAL_TIME.fullmatch(text):
+        return "as text, it does not sort by its time zone. Store a datetime in UTC"
     return None
 
 
-class TextFields:
-    """Keeps one example for each field, folder and use. Any thread may call it."""
+def _is_address(text: str) -> bool:
+    with suppress(ValueError):
+        return bool(ip_interface(text))
+    return False
 
-    def __init__(self) -> None:
-        # A key and an explanation, by the path, the use that is lost, and the key's folder.
-        self._examples: dict[tuple[tuple[str, ...], Use, str], tuple[str, str]] = {}
 
-    def add(self, key: str, path: Iterable[object], lost: Iterable[Use], explanation: str) -> None:
-        if len(self._examples) >= _EXAMPLE_COUNT_MAX:
-            self._examples = dict(list(self._examples.copy().items())[_EXAMPLE_COUNT_MAX // 2 :])
-        names, folder = _without_positions(map(str, path)), _folder_of(key)
-        for use in lost:
-            self._examples[names, use, folder] = key, explanation
-
-    def refusal(self, use: Use, field: str, scope: Scope) -> InvalidError | None:
-        """Return the error for a use of a field, if an example shows that it is lost."""
-        if not self._examples:
-            return None
-        wanted = _path_of(field)
-        for (path, lost, _), (key, explanation) in self._examples.copy().items():
-            # The whole values of a folder often differ in type, as those of settings do.
-            if (path, lost) == (wanted, use) and (
-                scope.has(key) or (path and scope.is_beside(key))
-            ):
-                verb = "sort or total" if use == "order" else "compare"
-                return InvalidError(f"Cannot {verb} {field!r}, which is {explanation}")
+def _time_loss(text: str, codec: Codec) -> str | None:
+    if not _DATETIME.fullmatch(text):
         return None
-
-    def forget(self, field: str, scope: Scope) -> None:
-        """Drop the examples of a field that no longer has text."""
-        wanted = _path_of(field)
-        for name, (key, _) in self._examples.copy().items():
-            if name[0] == wanted and scope.has(key):
-                self._examples.pop(name, None)
-
-
-def _path_of(field: str) -> tuple[str, ...]:
-    segments = _SEGMENT.findall(field)
-    return _without_positions(map(_unquoted, segments))
-
-
-def _unquoted(segment: str) -> str:
-    try:
-        return str(json.loads(segment)) if segment[0] == '"' else segment
-    except ValueError:
-        return segment
-
-
-def _folder_of(key: str) -> str:
-    return key[: max(key.rfind("/"), key.rfind(":")) + 1]
-
-
-def _without_positions(segments: Iterable[str]) -> tuple[str, ...]:
-    """A path covers all elements of an array, whether or not it selects one."""
-    return tuple(one for one in segments if not one.isdecimal())
+    with suppress(ValueError, InvalidError):
+        time = time_of(text)
+        if time.tzinfo and not time.utcoffset() and codec.field([time])["value"] == [text]:
+            return None
+    return "a datetime has another format or time zone. Write the values again"

@@ -3,18 +3,19 @@
 import base64
 import dataclasses
 import math
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
-from datetime import date, datetime, time, timezone
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
+from numbers import Number
 from typing import Any
 from uuid import UUID
 
 from .errors import InvalidError
-from .models import ModelText, fields_of
-from .text_fields import UNORDERED_TYPES, TextFields, Use, order_loss
+from .models import fields_of
 from .wire import Json, filled, json_text, name_of, text, time_of
 
 Condition = tuple[str, str, Any] | Mapping[str, Sequence[Any]]
@@ -29,6 +30,8 @@ _OPERATORS = {"==": "=", "in": ":"} | {one: one for one in _SIGNS}
 _DEPTH_MAX = 200
 _BYTES = (bytes, bytearray, memoryview)
 _JSON_TYPES = (str, dict, list, tuple, int, float, type(None))
+# Their text is the same for equal values, but has another order.
+_UNORDERED_TYPES = (timedelta, IPv4Address, IPv4Network, IPv6Address, IPv6Network)
 
 
 @dataclass(frozen=True)
@@ -73,25 +76,17 @@ class Codec:
 
     encode: Callable[[Any], Any] | None = None
     decode: Callable[[str, Any], Any] | None = None
-    text_fields: TextFields = dataclasses.field(default_factory=TextFields)
 
-    def field(self, value: object, key: str | None = None) -> Json:
-        """Return a copy of a value as the field of a write, perhaps to a key."""
+    def field(self, value: object) -> Json:
+        """Return a copy of a value as the field of a write."""
         if not isinstance(value, _JSON_TYPES + _BYTES):
-            value = self._encoded(value, [], key)
+            value = self._encoded(value, [])
         if not isinstance(value, _BYTES):
-            value = self._copy(value, [], key)
+            value = self._copy(value, [])
         if isinstance(value, _BYTES):
             return {"valueBase64": base64.b64encode(value).decode()}
         # Text is stored as UTF-8. Only within a document can an unpaired surrogate be escaped.
         return {"value": text(value, "value") if isinstance(value, str) else value}
-
-    def note_types(self, key: str, value: object, path: Sequence[object] = ()) -> None:
-        """Learn the text fields of a value, or of a part of one, that `field` has not seen."""
-        if self.encode:
-            # A program's function need not accept what it never writes.
-            with suppress(Exception):
-                self._copy(value, list(path), key)
 
     def decoded(self, key: str, value: Any) -> Any:
         return self.decode(key, value) if self.decode else value
@@ -101,11 +96,10 @@ class Codec:
         value = self.decoded(key, value_of(found))
         return Entry(key, value, found["versionstamp"], expiry and time_of(expiry))
 
-    def conditions(self, where: Sequence[Condition], uses: list[tuple[Use, str]]) -> list[str]:
-        """Return conditions as text, and append to `uses` what they need of each field."""
+    def conditions(self, where: Sequence[Condition]) -> list[str]:
         if not isinstance(where, Iterable) or isinstance(where, str | bytes | Mapping):
             raise InvalidError('Invalid where: expected a list like [("stock", ">", 0)]')
-        return [text(self._condition(one, uses), "condition") for one in where]
+        return [text(self._condition(one), "condition") for one in where]
 
     def position(self, after: Position) -> str:
         if not isinstance(after, list | tuple):
@@ -113,11 +107,11 @@ class Codec:
         parts = [self._operand(one, "after", is_ordered=True) for one in after]
         return text(json_text(parts), "after")
 
-    def _condition(self, condition: Condition, uses: list[tuple[Use, str]]) -> str:
+    def _condition(self, condition: Condition) -> str:
         expected = 'a list like [("stock", ">", 0)]'
         if isinstance(condition, Mapping) and list(condition) in (["or"], ["and"]):
             [(word, parts)] = condition.items()
-            if texts := self.conditions(parts, uses):
+            if texts := self.conditions(parts):
                 return "(" + f" {word} ".join(texts) + ")"
             expected = "at least one condition"
         if isinstance(condition, list | tuple) and len(condition) == 3:
@@ -132,24 +126,20 @@ class Codec:
             are_scalars = all(isinstance(value, str | int | float) for value in values)
             if operator in _OPERATORS and values and are_scalars:
                 name = filled(field, "field")
-                # A string asks for a comparison of text.
-                if any(type(one) is not str for one in given):
-                    is_equality = not is_ordered and all(isinstance(one, str) for one in values)
-                    uses.append(("equality" if is_equality else "comparison", name))
                 return name + _OPERATORS[operator] + ",".join(map(json_text, values))
         raise InvalidError(f"Invalid condition {condition!r}: expected {expected}")
 
     def _operand(self, value: object, field: str, *, is_ordered: bool) -> Any:
         """Encode an operand, unless the server would then compare it differently than Python."""
-        encoded = self._copy(value, [field], None)
+        encoded = self._copy(value, [field])
         if not isinstance(encoded, str):
             return encoded
         if isinstance(value, datetime) and value.utcoffset() is None:
             reason = "it has no time zone. Add one"
         elif isinstance(value, time) and value.tzinfo:
             reason = "as text, it does not sort by its time zone. Remove that"
-        elif (loss := order_loss(value, encoded)) and (
-            is_ordered or not isinstance(value, UNORDERED_TYPES)
+        elif (loss := _order_loss(value, encoded)) and (
+            is_ordered or not isinstance(value, _UNORDERED_TYPES)
         ):
             reason = loss
         else:
@@ -159,20 +149,16 @@ class Codec:
             f"or pass {encoded!r} to compare text"
         )
 
-    def _copy(self, value: object, path: list[object], key: str | None, depth: int = 0) -> Any:
+    def _copy(self, value: object, path: list[object], depth: int = 0) -> Any:
         """Return plain JSON. `path` leads to the value, and has the same content afterwards."""
         if depth > _DEPTH_MAX:
             raise InvalidError(f"Cannot use a value that is circular or over {_DEPTH_MAX} deep")
         if isinstance(value, str | int) or value is None:
-            if type(value) is not ModelText:
-                return value
-            if key is not None:
-                self._note_text(value.source, value, path, key)
-            return str(value)
+            return value
         if isinstance(value, float) and math.isfinite(value):
             return value
         if not isinstance(value, dict | list | tuple):
-            return self._copy(self._encoded(value, path, key), path, key, depth + 1)
+            return self._copy(self._encoded(value, path), path, depth + 1)
         members = {}
         for name, member in value.items() if isinstance(value, dict) else enumerate(value):
             if isinstance(value, dict) and not isinstance(name, str):
@@ -180,11 +166,11 @@ class Codec:
                     f"a field name of type {type(name).__name__}", path, "convert it to str"
                 )
             path.append(name)
-            members[name] = self._copy(member, path, key, depth + 1)
+            members[name] = self._copy(member, path, depth + 1)
             path.pop()
         return members if isinstance(value, dict) else list(members.values())
 
-    def _encoded(self, value: object, path: list[object], key: str | None) -> object:
+    def _encoded(self, value: object, path: list[object]) -> object:
         if isinstance(value, float):
             raise _rejection(str(value), path, "JSON cannot represent it")
         shown = f"a value of type {type(value).__name__}"
@@ -201,28 +187,19 @@ class Codec:
         is_masked = hasattr(value, "get_secret_value") and encoded in (str(value), repr(value))
         if is_masked and encoded != "":
             raise _rejection(shown, path, "the encode function must call get_secret_value()")
-        if isinstance(encoded, str) and key is not None:
-            self._note_text(value, encoded, path, key)
         return encoded
 
-    def _note_text(self, value: object, stored: str, path: list[object], key: str) -> None:
-        lost: set[Use] = set()
-        reason = order_loss(value, stored)
-        if reason:
-            lost |= {"comparison", "order"}
-            if isinstance(value, datetime | time):
-                lost.add("equality")
-        if type(stored) is ModelText and not self._encodes_as(value, stored):
-            reason = reason or "its model has another format than an operand. Pass that text"
-            lost |= {"comparison", "equality"}
-        if reason:
-            self.text_fields.add(key, path, lost, f"a {type(value).__name__} in {key!r}: {reason}")
 
-    def _encodes_as(self, value: object, stored: str) -> bool:
-        try:
-            return bool(self._copy(value, [], None) == stored)
-        except InvalidError:
-            return False
+def _order_loss(value: object, text: str) -> str | None:
+    """Return why an object's text does not sort as the object does, and the remedy."""
+    if isinstance(value, Number):
+        return "as text, 9.90 is above 100 and differs from 9.9. Store integers, such as cents"
+    if isinstance(value, _UNORDERED_TYPES):
+        return "as text, 9 is above 10. Store a number"
+    is_local = isinstance(value, datetime | time) and value.utcoffset()
+    if is_local and re.search(r"[+-](?!00:?00)\d\d:?\d\d(:\d\d)?$", text):
+        return "as text, it does not sort by its time zone. Store it in UTC"
+    return None
 
 
 def _rejection(subject: str, path: list[object], reason: str) -> InvalidError:
