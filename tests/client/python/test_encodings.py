@@ -44,7 +44,9 @@ class Comparisons(NodeTest):
                 lambda db, key=key: db.atomic().check_value(key, [("n", ">", 0)]).commit(),
                 lambda db, key=key: db.atomic().check_value(key, [("n", "!=", 100)]).commit(),
             ):
-                with self.assertRaisesRegex(InvalidError, "Cannot compare 'n', which holds text"):
+                with self.assertRaisesRegex(
+                    InvalidError, "Cannot compare '[nm]', which holds text"
+                ):
                     call(self.connect(encode=ankylo.to_json))
 
     def test_a_list_fails_at_a_decimal_on_a_later_page(self):

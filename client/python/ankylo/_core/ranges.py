@@ -87,15 +87,14 @@ class Query:
         if not codec.encode:
             return
         bounds, where = self.bounds() | present(at=moment_text(self.at)), list(self.where)
-        uses, names = [*uses, *uses_of(where, codec)], split_fields(self.order or "")
+        uses, names = [*uses_of(where, codec), *uses], split_fields(self.order or "")
         last = page.entries[-1].key if page and page.cursor and page.entries else ""
         extent: list[Condition] = []
+        leading: list[tuple[Use, str]] = []
         if names:
             first, *others = [name.removeprefix("-") for name in names]
-            # Text anywhere in the first field could belong on this page.
             leading = [one for one in uses if one[1] == first] + [("order", first)]
-            await Selection(self._connection, bounds, where, limits).require(leading)
-            uses = [one for one in uses if one[1] != first] + [("order", one) for one in others]
+            uses += [("order", one) for one in others]
             signs = (">=", "<=") if names[0] == first else ("<=", ">=")
             start = None if self.after is None else codec.position(self.after)
             ends = (start, page.after if page and last else None)
@@ -106,6 +105,8 @@ class Query:
         elif last and is_utf8(last):
             bounds |= {"start": last} if self.reverse else {"end": last + "\0"}
         await Selection(self._connection, bounds, where, limits, extent).require(uses)
+        # Text anywhere in the first field of the order could belong on this page.
+        await Selection(self._connection, bounds, where, limits).require(leading)
 
     async def page(self, cursor: str | None) -> Page:
         """A cursor may come from a user, so the server compares it with the range."""

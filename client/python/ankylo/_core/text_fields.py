@@ -50,34 +50,35 @@ class Selection:
     async def require(self, uses: Iterable[tuple[Use, str]]) -> None:
         """Raise InvalidError if the text of a field does not allow its use."""
         codec = self.connection.codec
-        for use, field in dict.fromkeys(uses) if codec.encode else ():
-            if field.startswith(_TEXT_ONLY):
-                continue
+        pending = [one for one in dict.fromkeys(uses) if not one[1].startswith(_TEXT_ONLY)]
+        while pending and codec.encode:
+            use, field = pending.pop(0)
+            # A field that has passed has no text that its conditions could hide.
+            unchecked = {name for _, name in pending}
+            where = [_widened(one, field, unchecked, codec) for one in self.where]
             query = {"order": f"-{field}", "select": field, "limit": 1}
-            found = await self._read((field, ">=", ""), "entries", query)
+            found = await self._read([*where, (field, ">=", "")], "entries", query)
             text = max(_texts_in([entry.get("value") for entry in found]), default="")
             reason = _time_loss(text, codec) if use == "time" else _order_loss(text)
-            if not reason or (use == "order" and text.isdigit() and await self._is_code(field)):
+            may_be_code = use == "order" and text.isdigit()
+            if not reason or (may_be_code and await self._is_code(field, where)):
                 continue
             raise InvalidError(
                 f"Cannot compare {field!r}, which holds text such as {text!r}: {reason}. To "
                 "compare it as text, use a str operand, nocase(), or a client without encode"
             )
 
-    async def _is_code(self, field: str) -> bool:
+    async def _is_code(self, field: str, where: list[Condition]) -> bool:
         """Return whether digits sort alike as text and as numbers, as postal codes do."""
-        groups = await self._read((field, "is not", None), "groups", {"group": field})
+        groups = await self._read([*where, (field, "is not", None)], "groups", {"group": field})
         values = [one["value"] for one in groups]
         if any(isinstance(one, str) and not _NUMBER.fullmatch(one) for one in values):
             return True
         are_digits = all(isinstance(one, str) and one.isdigit() for one in values)
         return are_digits and len(set(map(len, values))) == 1
 
-    async def _read(self, test: tuple[str, str, Any], part: str, query: Json) -> Any:
-        """Query the entries that pass a test, and could match if their text had its type."""
-        codec = self.connection.codec
-        where = [*(_widened(one, test[0], codec) for one in self.where), *self.extent, test]
-        texts = list(dict.fromkeys(codec.conditions(where)))
+    async def _read(self, where: list[Condition], part: str, query: Json) -> Any:
+        texts = list(dict.fromkeys(self.connection.codec.conditions([*where, *self.extent])))
         path = path_of("kv", **self.bounds, where=texts, **query)
         # The further conditions may exceed a limit of queries.
         with suppress(InvalidError):
@@ -111,15 +112,16 @@ def holds_wrongly(where: Iterable[Condition], codec: Codec) -> bool:
     )
 
 
-def _widened(condition: Condition, field: str, codec: Codec) -> Condition:
-    """Return a condition that also matches the text of the fields that it compares with a type."""
+def _widened(condition: Condition, field: str, others: set[str], codec: Codec) -> Condition:
+    """Return a condition that also matches text in a field, and in others that meet a number."""
     if isinstance(condition, Mapping):
         [(word, parts)] = condition.items()
-        return {word: [_widened(one, field, codec) for one in parts]}
+        return {word: [_widened(one, field, others, codec) for one in parts]}
     uses, name = {use for use, _ in uses_of([condition], codec)}, condition[0]
     if uses and name == field:
         return name, "is not", None
-    return {"or": [condition, (name, ">=", "")]} if "number" in uses else condition
+    hides_text = "number" in uses and name in others
+    return {"or": [condition, (name, ">=", "")]} if hides_text else condition
 
 
 def _texts_in(value: object) -> Iterator[str]:
