@@ -217,7 +217,9 @@ function hints(
   const ankylo = io.environment("ANKYLO_CALLER_FOLDER") === undefined
     ? "ankylo"
     : "deno task ankylo";
-  const curl = setup ? 'curl --cacert "$ANKYLO_TLS_CA" --oauth2-bearer "$ANKYLO_TOKEN"' : "curl";
+  // On Windows, curl otherwise refuses a certificate that names no revocation list.
+  const trust = Deno.build.os === "windows" ? "--ssl-revoke-best-effort --cacert" : "--cacert";
+  const curl = setup ? `curl ${trust} "$ANKYLO_TLS_CA" --oauth2-bearer "$ANKYLO_TOKEN"` : "curl";
   const first = nodes[0].url;
   const last = nodes[nodes.length - 1].url;
   return [
