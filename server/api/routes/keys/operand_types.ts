@@ -96,7 +96,9 @@ function suspectTests({ where, select }: Query, found: QueryResult): Suspect[] {
     const isRequired = required.includes(test);
     // A match proves the types of all conditions but the negated ones and the alternatives.
     const isProven = isRequired && !isNegated && found.matchedCount > 0;
-    if (isProven || typeof field === "number" || operands.length === 0) return [];
+    // `a>=""` asks which entries have text, so finding none is no mistake.
+    const isTypeTest = test.operator === ">=" && operands[0] === "";
+    if (isProven || isTypeTest || typeof field === "number" || operands.length === 0) return [];
     // Alternatives may each cover one type of a field.
     const related = isRequired
       ? [test]

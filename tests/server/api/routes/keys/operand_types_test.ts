@@ -30,6 +30,7 @@ const queries: Readonly<Record<string, string | undefined>> = {
   "max=open": "open",
   "where=n=1&sum=mixed": "mixed",
   "where=n=-1": undefined,
+  "where=n>=%22%22": undefined,
   "where=price=none": undefined,
   "where=nocase(price)=none": undefined,
   "where=price!=none&limit=2": undefined,
