@@ -78,8 +78,9 @@ func NewClient(urls string) (*Client, error) {
 // Do retries until the request has a result, such as 200, 404 or 412, or until ctx ends.
 // After an error other than ErrUnknown, nothing was applied.
 func (c *Client) Do(ctx context.Context, request Request) (*Response, error) {
-	header := http.Header{"Prefer": {"role=primary, retry-scope"}}
-	maps.Copy(header, request.Header)
+	header := http.Header{}
+	maps.Copy(header, request.Header.Clone())
+	header.Add("Prefer", "role=primary, retry-scope")
 	isWrite := request.Method != http.MethodGet
 	if isWrite {
 		header.Set("Idempotency-Key", rand.Text())
@@ -180,7 +181,8 @@ func (c *Client) Stream(ctx context.Context, path string, header http.Header) (i
 	c.mutex.Lock()
 	node := c.node
 	c.mutex.Unlock()
-	header.Set("Prefer", "role=primary")
+	header = header.Clone()
+	header.Add("Prefer", "role=primary")
 	response, err := c.open(ctx, c.urls[node], Request{Method: http.MethodGet, Path: path, Header: header})
 	if err == nil && response.StatusCode == http.StatusOK {
 		return response.Body, nil

@@ -22,7 +22,7 @@ func main() {
 	call := func(method, path, body string) []byte {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		header := http.Header{"Content-Type": {"application/json"}}
+		header := http.Header{"Content-Type": {"application/json"}, "Prefer": {"handling=strict"}}
 		response, err := client.Do(ctx, Request{Method: method, Path: path, Body: body, Header: header})
 		check(err)
 		if response.Status != http.StatusOK {
