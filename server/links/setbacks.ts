@@ -18,12 +18,13 @@
  * - A timeline started for a silent peer begins at the last commit 2 s before the start of the node
  *   that first runs the links. If other nodes committed earlier, writes that only the silent peer
  *   had can be lost.
- * - A node that leads before anything was sent since its own start assumes a full restart. With a
- *   silent peer, that costs a new identity and a resynchronization.
+ * - A node that leads before anything was sent since its own start, or whose clock is more than 2 s
+ *   behind the last page, assumes a full restart. With a silent peer, that costs a new identity and
+ *   a resynchronization.
  * - If a rolled-back cluster may have run concurrently with its lost commits, its clock is behind
  *   them or its log was gone when it started, the new timeline begins at its last page. A later
  *   write can then get two IDs and reappear after a delete. If the log went after the start, this
- *   concerns only writes of the 2 s before the start.
+ *   concerns only writes from 2 s before the first start that followed the last page.
  * - Writes can be lost if a cluster and its clone both accept them, or if a rolled-back cluster
  *   commits while its clock is behind the lost commits. They then pass for shared history.
  *
@@ -115,8 +116,10 @@ export class Setbacks {
     if (this.#isStartNoted) return;
     const { book, book: { givenAt, links }, identity, settings: { pasts } } = states;
     const started = reads.versionNow - Math.ceil(1_000 * (clock.monotonicMs() - startedMs));
+    // Versions stand still while the clock is behind them, so they do not show when the last page was sent.
+    const mayBeStart = givenAt < started || givenAt > clock.wallMicros() + startMicros;
     // An earlier start stays: the commits since may hide lost ones.
-    if (givenAt < started && !this.#start && links.some((link) => link.identity === identity)) {
+    if (mayBeStart && !this.#start && links.some((link) => link.identity === identity)) {
       const last = await reads.lastCommit(started - startMicros, states.soon) ?? 0;
       const after = Math.max(last, givenAt, pasts[pasts.length - 1].after);
       await states.commit({ book: { ...book, start: { identity, after, givenAt, at: started } } });

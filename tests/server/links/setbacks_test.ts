@@ -280,6 +280,51 @@ Deno.test("A write that only the lost history has sent keeps its ID although the
   }
 });
 
+Deno.test("A second start without the log keeps the writes made while the clock was behind", {
+  ignore: !isLongRun,
+}, async () => {
+  for (const behindMs of [0, 60_000]) {
+    await using all = await LinkedClusters.open({
+      a: { options: { retentionMs: 1_000 }, limits: { awayMs: 3_000 } },
+      b: {},
+    });
+    const [a, b] = all.sites.values();
+    await all.link("a", "b");
+    await all.settled();
+    await a.put("replaced", "x");
+    await all.until("b has it", async () => "replaced" in await b.texts());
+    const setBack = await a.copyFolders();
+    await all.clock.sleep(2_000);
+    await a.put("lost", "x");
+    await all.settled();
+    await setBack();
+    all.cut("a", "b");
+    await all.clock.sleep(3_000);
+    a.aheadMs = -behindMs;
+    await a.start();
+    await a.put("new", "x");
+    await all.clock.sleep(1_000);
+    await a.put("replaced", "y");
+    await a.stop();
+    deepEqual(
+      all.faults.splice(0).map((fault) => (fault as { event: string }).event),
+      behindMs > 0 ? ["clock_wrong"] : [],
+    );
+    a.aheadMs = 0;
+    await all.clock.sleep(3_000);
+    await a.start();
+    await all.clock.sleep(15_000);
+    await a.node.vacuum();
+    all.heal();
+    await all.until("it stops", async () => (await a.view("b"))?.reason === "peer_rolled_back");
+    await a.links.order("b", "resume", a.soon);
+    await all.settled();
+    for (const site of [a, b]) {
+      deepEqual(await site.texts(), { lost: "x", new: "x", replaced: "y" });
+    }
+  }
+});
+
 Deno.test(
   "A setback that only a silent peer knows of loses nothing",
   { ignore: !isLongRun },
