@@ -24,7 +24,7 @@
  *  1. No version is given twice, and each is above all that were given before, under any leader.
  *  2. A version is given under a lease, or after a quorum has confirmed the leader since the request was sent.
  *  3. A change of the leader does not move versions ahead of the time.
- *  4. The time is at most a window behind a given version, so versions keep pace with it after a jump.
+ *  4. A node that learns of a version moves its time to at most a window behind it, so keys expire after a jump.
  *
  * Source: the timestamp oracles of Percolator (Peng and Dabek, 2010) and of TiKV's placement driver.
  *
@@ -201,9 +201,14 @@ export class Oracle implements VersionGiver {
     return Math.max(this.#known, this.#config.newestVersion());
   }
 
-  /** Takes note of a version that another node knows to be given. */
+  /** Records a version that was given, here or on another node. */
   heard(version: number): void {
-    this.#known = Math.max(this.#known, version);
+    if (version <= this.#known) return;
+    this.#known = version;
+    // A standby adopts its primary's versions. If the time stayed behind, nothing would expire until it caught up.
+    const { time } = this.#config;
+    const reached = version - givenWindowMicros;
+    if (reached > time.wallMicros()) time.reached?.(reached);
   }
 
   /** Questions answered here and asked elsewhere, and windows committed. They only rise. */
@@ -286,12 +291,8 @@ export class Oracle implements VersionGiver {
     this.#wantedAtMs = this.#config.clock.monotonicMs();
     this.#task.start();
     if (this.#term !== meta.group.term && !this.#takeOver(meta)) return undefined;
-    const { time } = this.#config;
-    const nowMicros = time.wallMicros();
-    const base = this.#nextAbove(above, nowMicros);
+    const base = this.#nextAbove(above);
     if (base + count - 1 > meta.windowEnd()) return undefined;
-    // A standby adopts its primary's versions. If the time stayed behind, nothing would expire until it caught up.
-    if (base - givenWindowMicros > nowMicros) time.reached?.(base - givenWindowMicros);
     this.#last = base + count - 1;
     invariant(Number.isSafeInteger(this.#last), () => `Versions end: ${this.#last}`);
     this.#counts.givenCount++;
@@ -334,8 +335,8 @@ export class Oracle implements VersionGiver {
     return this.#inheritance?.term === term ? this.#inheritance.reserved : undefined;
   }
 
-  #nextAbove(above: number, nowMicros: number = this.#config.time.wallMicros()): number {
-    return Math.max(nowMicros, this.#last + 1, above + 1);
+  #nextAbove(above: number): number {
+    return Math.max(this.#config.time.wallMicros(), this.#last + 1, above + 1);
   }
 
   /** Commits a window with room for a question. Those who wait for one share it. */

@@ -17,6 +17,9 @@ class Members {
   readonly fixture: CallFixture;
   readonly oracles: Oracle[];
   newestVersion = 0;
+  commitSyncMs = 0;
+  /** How far each node's time has jumped ahead of the clock; absent if it has not. */
+  readonly jumpsMicros = new Map<number, number>();
   /** The handover note of the previous term. */
   inheritedNote: number | undefined;
   readonly #noteSources = new Map<number, (term: number) => number | undefined>();
@@ -28,7 +31,12 @@ class Members {
 
   #open(node: CallingNode): Oracle {
     const { clock } = this.fixture;
-    const oracle = new Oracle({ clock, time: clock, newestVersion: () => this.newestVersion });
+    const time = {
+      wallMicros: () => clock.wallMicros() + (this.jumpsMicros.get(node.nodeId) ?? 0),
+      reached: (micros: number) =>
+        void this.jumpsMicros.set(node.nodeId, micros - clock.wallMicros()),
+    };
+    const oracle = new Oracle({ clock, time, newestVersion: () => this.newestVersion });
     const group = Object.assign(node.group(2), {
       holdsLease: () => this.leased.has(node.nodeId),
       confirmRead: () => this.confirming,
@@ -37,6 +45,7 @@ class Members {
         void this.#noteSources.set(node.nodeId, source),
     });
     Object.defineProperty(group, "inheritedNote", { get: () => this.inheritedNote });
+    Object.defineProperty(group, "commitSyncMs", { get: () => this.commitSyncMs });
     Object.defineProperty(group, "term", { get: () => this.term });
     oracle.start({
       group: group as typeof group & { readonly term: number },
@@ -105,6 +114,30 @@ Deno.test("Oracle gives no version ahead of the time, though its leader changes 
     ok(members.windowEnd - clock.wallMicros() <= givenWindowMicros + 1);
     await clock.sleep(20);
   }
+});
+
+Deno.test("Oracle moves the time of each node that learns of a version far ahead", async () => {
+  await using members = await open();
+  const { clock } = members.fixture;
+  await members.oracles[1].draw(1, { above: clock.wallMicros() + givenWindowMicros / 2 });
+  equal(members.jumpsMicros.size, 0);
+  const version = await members.oracles[1].draw(1, { above: clock.wallMicros() + 60_000_000 });
+  deepEqual([...members.jumpsMicros.keys()], [1, 2]);
+  members.oracles[2].heard(version);
+  equal(members.jumpsMicros.get(3), version - givenWindowMicros - clock.wallMicros());
+});
+
+Deno.test("Oracle does not move the time when it inherits windows that slow disks have extended", async () => {
+  await using members = await open();
+  const { clock } = members.fixture;
+  members.commitSyncMs = 2_000;
+  for (let turn = 0; turn < 6; turn++) {
+    members.lead(1 + turn % 3);
+    await members.oracles[turn % 3].draw(1_000, { deadlineMs: clock.monotonicMs() + 20_000 });
+    await clock.sleep(1_000);
+    ok(members.windowEnd - clock.wallMicros() > 5_000_000);
+  }
+  equal(members.jumpsMicros.size, 0);
 });
 
 Deno.test("Oracle stops waiting for the window when the handover note arrives", async () => {
