@@ -38,8 +38,8 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "a tenant's estimates come from the blocks that it shares",
     file: "sharding/shard/query/planner.ts",
-    find: "this.counts = within === undefined",
-    replace: "this.counts = true",
+    find: "this.#counts ??= within === undefined",
+    replace: "this.#counts ??= true",
     tests: isolation,
   },
   {

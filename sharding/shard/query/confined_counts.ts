@@ -1,13 +1,15 @@
 /**
- * The numbers by which the query of a caller with limited permissions is planned.
+ * The numbers by which the query of a caller that shares an index with others is planned.
  *
  * The sizes of blocks and the samples of a shard depend on all its keys, and on when they were flushed and vacuumed.
- * So these come from cursors instead, which read the caller's live entries at the version of the query. A few entries
- * are counted. More keys are assumed to be very many, because a plan for many keys costs at most a constant factor more
- * on few, while a plan for few has no bound on many. An index then has the share of them that a small sample shows.
- * Entries that the sample misses are rare, and are counted further.
+ * For a caller with few keys they mostly describe the neighbors. So its numbers come from cursors instead, which read
+ * its live entries at the version of the query. A few entries are counted, and more keys are assumed to be 1,024. An
+ * index then has the share of them that a small sample shows. Entries that the sample misses are counted further.
  *
- * Invariant: every result is a function of the query and of the live keys that the caller may read.
+ * No bounded count can plan for a caller with many keys, where a wrong choice has no bound either. Its plans are chosen
+ * from the tree's numbers for its own spans, as root's are. The figures of `explain` always come from cursors.
+ *
+ * Invariant: every result of `ConfinedCounts` is a function of the query and of the live keys that the caller may read.
  *
  * @module
  */
@@ -20,7 +22,13 @@ import type { WalkedStore } from "./confined_store.ts";
 import { isConfinedTo, ownerSpansOf } from "./index_scope.ts";
 import { commonSpans, isInSpans } from "./key_spans.ts";
 import type { Path } from "./path.ts";
-import { type Counts, evenly, spanCountMaxOf } from "./span_counts.ts";
+import {
+  type CountedTree,
+  type Counts,
+  evenly,
+  spanCountMaxOf,
+  treeCounts,
+} from "./span_counts.ts";
 
 /** The query that is planned, and the data in which it runs. */
 export interface ConfinedScope {
@@ -46,7 +54,10 @@ const rareCountMax = 4_096;
 const shown = { countMax: 16_384, totalCountMax: 65_536 };
 /** A count ends at so many bytes of values for each entry that it may count. */
 const countedBytesPerEntry = 2_048;
-const assumedKeyCount = 200_000;
+/** From so many entries among a caller's keys on, the tree's numbers are used. */
+const manyKeysCount = 4_096;
+/** Within a factor of 4 of every number from `firstCountMax` to `manyKeysCount`. */
+const assumedKeyCount = 1_024;
 /** The share of entries that are too many to count, and not in the sample. */
 const rareShare = 0.01;
 /** A sample has so many runs of adjacent keys. */
@@ -57,8 +68,14 @@ const sampledSizeBytesMax = 32_768;
 /** The bytes of a key, after the common prefix, by which the runs are spread. */
 const spreadLength = 4;
 
-/** Counts for one attempt at a plan. All methods may throw a `StorageError`. */
-export class ConfinedCounts implements Counts {
+/** Returns the numbers for one attempt at a plan. @throws {StorageError} */
+export function confinedCounts(tree: CountedTree, scope: ConfinedScope): Counts {
+  return !scope.isShown && tree.store.sizeOf(scope.within).count >= manyKeysCount
+    ? treeCounts(tree, scope.keySpans, scope.paths.length)
+    : new ConfinedCounts(scope);
+}
+
+class ConfinedCounts implements Counts {
   readonly #scope: ConfinedScope;
   readonly #firstCountMax: number;
   readonly #owners = new Map<string, { readonly tally: Tally; share?: number }>();

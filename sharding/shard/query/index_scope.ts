@@ -4,7 +4,7 @@
  * @module
  */
 import { partitionPoint } from "../../../storage/env/mod.ts";
-import { type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
+import { type Catalog, type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
 import { prefixRange, type TreeRange, userKeyOf } from "../model/key_codec.ts";
 import { bareKeyOf } from "./confined_store.ts";
 import { keySpansOf } from "./key_spans.ts";
@@ -34,6 +34,17 @@ export function isReadable(path: Path, { within, keySpans }: Confinement): boole
 /** Returns whether a range has all keys of an index. */
 export function coversIndex(within: TreeRange, { prefix }: DeclaredIndex): boolean {
   return contains(within, { start: prefix, end: endOfPrefix(prefix) });
+}
+
+/**
+ * Returns whether a range has indexes, and shares none with other keys, as an application's does. Its samples and the
+ * blocks of its indexes then describe its own keys.
+ */
+export function ownsIndexes(within: TreeRange, { indexes }: Catalog): boolean {
+  const touched = indexes.filter(({ prefix }) =>
+    prefix < within.end && (within.start <= prefix || within.start.startsWith(prefix))
+  );
+  return touched.length > 0 && touched.every((index) => coversIndex(within, index));
 }
 
 /** Returns whether a path has entries only for the spans of keys, apart from single keys. */

@@ -10,8 +10,8 @@
  * A disjunction narrows no path. If the best paths of its branches (`branchesOf`) cost less together, the lane is
  * split, and each branch is a lane with a plan of its own.
  *
- * The plan of a caller with limited permissions depends only on the live keys that it may read. Its numbers and its
- * sample come from `confined_counts.ts`, and its array fields from `own_arrays.ts`.
+ * A caller that shares an index with others gets its numbers and its sample from `confined_counts.ts`, and its array
+ * fields from `own_arrays.ts`. One that may read all keys of its indexes is planned like root.
  *
  * Planning stays cheaper than the query. A path that surely costs little is taken at once, and a part of the sample
  * is tried before the whole.
@@ -28,9 +28,9 @@ import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "../documents/filter.ts";
 import { branchesOf, type Condition, isOfField } from "../documents/conditions.ts";
-import { ConfinedCounts } from "./confined_counts.ts";
+import { confinedCounts } from "./confined_counts.ts";
 import { mayHaveEntries, storeForPlan } from "./confined_store.ts";
-import { isConfinedTo, isReadable } from "./index_scope.ts";
+import { isConfinedTo, isReadable, ownsIndexes } from "./index_scope.ts";
 import { type ArraySource, withOwnArrays } from "./own_arrays.ts";
 import { keySpansOf } from "./key_spans.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
@@ -56,6 +56,12 @@ export interface PlanRequest extends PathQuery, PlanWishes {
 export interface PlanSource extends CountedTree, ArraySource {
   readonly store: Pick<ReadStore, "sizeOf" | "isVacant" | "cursor">;
   readonly catalog: Catalog;
+}
+
+/** The data as one caller may know it. */
+interface CallerSource extends PlanSource {
+  /** The keys that it may read, unless it is planned like root. */
+  readonly confinedTo?: TreeRange;
 }
 
 /** A path with the numbers of its entries. */
@@ -95,7 +101,8 @@ export function planOf(
   tree: PlanSource,
 ): Plan & { readonly path: Path; readonly isOddFree: boolean } {
   const { query, keySpans, at, within, isExplained = false } = request;
-  const source = within === undefined ? tree : confined(tree, treeRange(within));
+  const source = sourceFor(tree, within && treeRange(within));
+  const isConfined = source.confinedTo !== undefined;
   const { paths, forced } = pathsOf(request, source);
   const isOrderGiven = query.order.length > 0 &&
     (forced ? [forced] : paths).some(({ orderedCount }) => orderedCount > 0);
@@ -106,11 +113,11 @@ export function planOf(
   const splitAt = maySplit ? cheapestSplit(request, source, costing.estimates()[0]) : undefined;
   const oddSpan = mayHaveOdd(path, keySpans, source.store) ? oddSpanOf(path, keySpans) : undefined;
   const isOddFree = oddSpan === undefined ||
-    (within !== undefined && !mayHaveEntries(source.store, oddSpan, at));
+    (isConfined && !mayHaveEntries(source.store, oddSpan, at));
   const plan = { path, index: path.index, isOrderGiven, splitAt, isOddFree };
   if (!isExplained) return plan;
-  const all = (within === undefined ? costing : new Costing(request, source, paths, true))
-    .estimates();
+  const all = (isConfined ? new Costing(request, source, paths, true) : costing).estimates();
+  // A sample may be of a wider prefix, and tells how much of that has changed.
   const samples = within === undefined ? costing.counts.samples() : [];
   const isChosen = ({ index }: Estimate) => index === path.index;
   return {
@@ -123,10 +130,12 @@ export function planOf(
   };
 }
 
-/** Returns the data with the cursors of a caller that may read only some keys. */
-function confined(source: PlanSource, within: TreeRange): PlanSource {
+/** Returns the data as a caller may know it. @param within The keys that it may read; undefined for all. */
+function sourceFor(source: PlanSource, within: TreeRange | undefined): CallerSource {
+  if (within === undefined || ownsIndexes(within, source.catalog)) return source;
   const { store } = source;
   return {
+    confinedTo: within,
     catalog: source.catalog,
     probed: source.probed,
     samplesOf: source.samplesOf,
@@ -174,7 +183,7 @@ function pathsOf(
 /** Returns the place of the disjunction whose branches cost least, if they are better than the best single path. */
 function cheapestSplit(
   request: PlanRequest,
-  source: PlanSource,
+  source: CallerSource,
   single: Estimate,
 ): number | undefined {
   const { query, range, examinedCountMax = Infinity } = request;
@@ -208,23 +217,29 @@ function hasGroupValues(path: Path, request: PlanRequest): boolean {
 /** The costs of the paths of one query. */
 class Costing {
   readonly #request: PlanRequest;
-  readonly #source: PlanSource;
+  readonly #source: CallerSource;
   /** The scan is first. */
   readonly #paths: readonly Path[];
-  readonly counts: Counts;
+  readonly #isShown: boolean;
+  #counts: Counts | undefined;
   readonly #oddCounts = new Map<Path, number>();
   #estimates: readonly Estimate[] | undefined;
 
   /** @param isShown Set if the estimates are only for `explain`. */
-  constructor(request: PlanRequest, source: PlanSource, paths: readonly Path[], isShown = false) {
-    const { within, keySpans, at: version } = request;
-    const { store } = source;
+  constructor(request: PlanRequest, source: CallerSource, paths: readonly Path[], isShown = false) {
     this.#request = request;
     this.#source = source;
     this.#paths = paths;
-    this.counts = within === undefined
-      ? treeCounts(source, keySpans, paths.length)
-      : new ConfinedCounts({ store, within: treeRange(within), keySpans, paths, version, isShown });
+    this.#isShown = isShown;
+  }
+
+  get counts(): Counts {
+    const { keySpans, at: version } = this.#request;
+    const { store, confinedTo: within } = this.#source;
+    const [paths, isShown] = [this.#paths, this.#isShown];
+    return this.#counts ??= within === undefined
+      ? treeCounts(this.#source, keySpans, paths.length)
+      : confinedCounts(this.#source, { store, within, keySpans, paths, version, isShown });
   }
 
   /** Returns a path that surely costs little; undefined if there is none. */

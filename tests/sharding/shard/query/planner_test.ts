@@ -16,7 +16,7 @@ const entries = tree.entries.filter((_, at) => at % 7 === 0);
 
 type Others = Partial<PlanRequest> & { readonly range?: KeyRange };
 
-function planned(text: string, others: Others = {}, hasSample = true) {
+function planned(text: string, others: Others = {}, hasSample = true, declared = indexes) {
   const range = others.range ?? prefixRange("c/");
   const asks = { sizes: 0, samples: 0 };
   const plan = planOf(
@@ -26,7 +26,7 @@ function planned(text: string, others: Others = {}, hasSample = true) {
         sizeOf: (span) => (asks.sizes++, tree.sizeOf(span)),
         cursor: (span) => tree.cursor(span),
       },
-      catalog: { ...emptyCatalog, indexes },
+      catalog: { ...emptyCatalog, indexes: declared },
       samplesOf() {
         asks.samples++;
         return hasSample ? [{ entries, weight: 7, ageMs: 5, changed: 0.5 }] : undefined;
@@ -64,19 +64,18 @@ for (const [why, query, wanted, others] of cases) {
 }
 
 const within = prefixRange("c/");
-// The small sample misses the 1,000 matches of the first case, which are then counted and sorted.
-for (const [why, query, wanted, others] of cases.slice(1)) {
-  // This needs the number of keys, which is only assumed.
-  if (others?.examinedCountMax !== undefined) continue;
+const withShared = [...indexes, indexOf("other", { version: 9, prefix: "k" })];
+for (const [why, query, wanted, others] of cases) {
   Deno.test(`planOf() for a limited caller ${why}`, () => {
-    const { name, asks } = planned(query, { ...others, within });
-    deepEqual([name, asks], [wanted, { sizes: 0, samples: 0 }]);
+    equal(planned(query, { ...others, within }).name, wanted);
+    equal(planned(query, { ...others, within }, true, withShared).name, wanted);
   });
 }
 
 Deno.test("planOf() reads nothing for a limited caller's plain sorted page", () => {
   tree.readCount = 0;
-  deepEqual([planned("lat>5 by -lat", { within }).name, tree.readCount], ["lat", 0]);
+  const { name, asks } = planned("lat>5 by -lat", { within }, true, withShared);
+  deepEqual([name, tree.readCount, asks.samples], ["lat", 0, 0]);
 });
 
 Deno.test("planOf() goes by the counts without a sample", () => {

@@ -65,10 +65,7 @@ for (const [layout, open] of Object.entries(layouts)) {
     const alone = await tenants.explanations("north");
     deepEqual(alone.filter(({ plan }) => !plan.startsWith("index")), []);
     ok(alone[0].examined < 100 && alone[1].examined < 100, `${workOf(alone)}`);
-    const asRoot = await tenants.explanations("root");
-    // A shard's 150 ties are read, because the tenant's planner has not counted enough keys to choose a tie scan.
-    if (layout === "placed") asRoot[4].examined = 300;
-    deepEqual(workOf(asRoot), workOf(alone));
+    deepEqual(workOf(await tenants.explanations("root")), workOf(alone));
 
     await tenants.fill("north-east", (at) => ({ at: [at, -at], state: [0, 1] }));
     await tenants.fill("northern", (at) => ({ at, state: "x".repeat(300) }));
@@ -80,6 +77,29 @@ for (const [layout, open] of Object.entries(layouts)) {
     equal((await tenants.list("root", "where=at=7&count_only", "t/")).count, 3);
   });
 }
+
+Deno.test("an application and a large tenant examine as few entries as root", async () => {
+  await using tenants = await Tenants.open(await loneNode());
+  const { cluster } = tenants;
+  await tenants.grant("application", { "t/": "write" });
+  await createIndexes(cluster, "t/*/post/", "at", "era");
+  for (let first = 0; first < 5_000; first += 100) {
+    const numbers = Array.from({ length: 100 }, (_, at) => first + at);
+    const postOf = (at: number) => ({ at, era: Math.floor(at / 500) });
+    await putAll(cluster, numbers.map((at) => [`t/north/post/${10_000 + at}`, postOf(at)]));
+  }
+  const { node, scheduler } = cluster.member();
+  await scheduler.until(node.analyze(""));
+  for (const [era, wanted] of [[9, "index at: 21"], [0, "index era and sort: 500"]]) {
+    const query = `where=era=${era}&order=-at&limit=20&explain`;
+    const all = [];
+    for (const token of ["root", "application", "north"]) {
+      all.push(await tenants.list(token, query, "t/north/post/"));
+    }
+    deepEqual(workOf(all), [wanted, wanted, wanted]);
+    deepEqual(all[1].rivals, all[0].rivals);
+  }
+});
 
 Deno.test("a tenant's own arrays count from their write on, also at an old version", async () => {
   await using tenants = await Tenants.open(await loneNode());
