@@ -101,6 +101,11 @@ export interface RetentionRule {
    * in entries that were copied from another tree.
    */
   readonly countedFrom?: number;
+  /**
+   * Of a derived rule that counts: the version of a drop of all its keys. Replicas forget the drop itself at different
+   * times.
+   */
+  readonly droppedVersion?: number;
 }
 
 /** The horizon of each key space: VACUUM drops nothing above it. Never falls; 0 keeps everything. */

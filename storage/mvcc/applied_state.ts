@@ -73,6 +73,7 @@ const formCatalogWithPatterns = 9;
 // From peer protocol 20.
 const formFloor = 63;
 const patternFlag = 64;
+const droppedFlag = 16;
 const derivedFlag = 128;
 
 export function encodeAppliedState(state: AppliedState, out: ByteWriter): void {
@@ -107,11 +108,12 @@ export function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
       out.varint(rule.version);
       out.varint(rule.retentionMicros);
     } else {
-      out.u8(formCounting | flags);
+      out.u8(formCounting | flags | (rule.droppedVersion === undefined ? 0 : droppedFlag));
       out.varint(rule.version);
       out.varint(rule.versionCount);
       // Without `countedFrom` nothing below the horizon can be read.
       out.varint(rule.countedFrom ?? rule.version);
+      if (rule.droppedVersion !== undefined) out.varint(rule.droppedVersion);
     }
   }
   for (const { prefix, version } of floors) {
@@ -203,12 +205,13 @@ function decodeRule(
   switch (form & ~derivedFlag & ~(pattern ? patternFlag : 0)) {
     case formTimed:
       return { ...nothing, retentionMicros: reader.varint() };
-    case formCounting: {
+    case formCounting:
+    case formCounting | droppedFlag: {
       const rule = { ...nothing, versionCount: reader.varint(), countedFrom: reader.varint() };
       if (rule.versionCount === 0) {
         throw new MalformedBytesError("A retention rule has a version count of 0");
       }
-      return rule;
+      return (form & droppedFlag) === 0 ? rule : { ...rule, droppedVersion: reader.varint() };
     }
     case formRetired:
       return { ...nothing, isRetired: true };

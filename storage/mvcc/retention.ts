@@ -194,7 +194,10 @@ export function countStart(rule: RetentionRule, last: Ruled, treeKey: string): n
   const isSame = before.prefix === rule.prefix || before.isDerived || rule.isDerived;
   // A larger count has kept enough for a smaller one.
   const isKept = isSame && before.versionCount >= rule.versionCount;
-  return isKept ? before.countedFrom ?? before.version : before.version;
+  const start = isKept ? before.countedFrom ?? before.version : before.version;
+  const { droppedVersion = Infinity } = before;
+  // A drop that the horizon has reached hides all entries below the gaps.
+  return start <= droppedVersion && droppedVersion <= rule.version ? 0 : start;
 }
 
 /** Checks that no key's horizon falls. */

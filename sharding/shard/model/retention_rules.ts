@@ -21,6 +21,7 @@
 import { type ByteReader, type ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import {
   type Horizons,
+  instanceOf,
   isDeclared,
   isLiteral,
   type RetentionRule,
@@ -53,8 +54,9 @@ export const ruleCountMax = 256;
 export const rulePrefixSizeBytesMax = 256;
 
 /**
- * Beyond this number, derived rules count against the limit of new rules. None is forgotten to make room, because the
- * other instances of a pattern by count would inherit the gaps in its history.
+ * Beyond this number, derived rules count against the limit of the new rules that can lead to more: patterns and their
+ * exceptions. None is forgotten to make room, because the other instances of a pattern by count would inherit the gaps
+ * in its history. A drop of its keys ends those.
  */
 export const derivedCountMax = 256;
 
@@ -79,7 +81,9 @@ export function withRule(
   const others = rules.filter((one) => one.prefix !== prefix);
   const derivedCount = others.filter(({ isDerived }) => isDerived).length;
   const isNew = others.length === rules.length;
-  const freeCount = isNew ? Math.min(derivedCount, derivedCountMax) : derivedCount;
+  const mayDerive = term.isPattern ||
+    rules.some(({ pattern }) => pattern && instanceOf(pattern, prefix) !== undefined);
+  const freeCount = isNew && mayDerive ? Math.min(derivedCount, derivedCountMax) : derivedCount;
   if (others.length - freeCount >= countMax) return undefined;
   const pattern = term.isPattern
     ? treePatternOf(prefix)
@@ -106,6 +110,21 @@ export function withoutRule(horizons: Horizons, prefix: string): Horizons | unde
   if (found === undefined) return undefined;
   const rules = horizons.rules.map((one) => one === found ? retired(found) : one);
   return withoutSpentRules({ ...horizons, rules });
+}
+
+/** Notes a drop in the derived rules by count under its prefix. */
+export function withDroppedRules(horizons: Horizons, drop: RuleHorizon): Horizons {
+  const isDropped = (rule: RetentionRule): boolean =>
+    rule.isDerived === true && rule.versionCount > 0 && rule.prefix.startsWith(drop.prefix) &&
+    rule.version < drop.version && !hasDroppedGaps(rule);
+  if (!horizons.rules.some(isDropped)) return horizons;
+  const rules = horizons.rules
+    .map((rule) => isDropped(rule) ? { ...rule, droppedVersion: drop.version } : rule);
+  return { ...horizons, rules };
+}
+
+function hasDroppedGaps({ countedFrom = Infinity, droppedVersion = -1 }: RetentionRule): boolean {
+  return countedFrom <= droppedVersion;
 }
 
 /** Moves the horizons of some rules on. Unknown and retired rules are left out. */
@@ -152,7 +171,8 @@ function literalHeirs(rule: RetentionRule, rest: Horizons): RetentionRule[] {
   if (rule.version !== heir.version) return [rule];
   const isCountedAlike = rule.versionCount === 0 ||
     (rule.countedFrom !== undefined && rule.countedFrom === heir.countedFrom);
-  return isCountedAlike ? [] : [rule];
+  const isGone = hasDroppedGaps(rule) && (rule.droppedVersion ?? Infinity) <= rule.version;
+  return isCountedAlike || isGone ? [] : [rule];
 }
 
 /** Returns what replaces a retired pattern: itself, or retired rules for the instances whose horizons would fall. */

@@ -5,6 +5,7 @@ import {
   type RetentionTerm,
   ruleCountMax,
   withAdvancedRules,
+  withDroppedRules,
   withoutRule,
   withoutSpentRules,
   withRule,
@@ -44,6 +45,11 @@ class Shard {
       ? withoutRule(this.horizons, `k${prefix}`)
       : withRule(this.horizons, { prefix: `k${prefix}`, term: { ...term, ...scope } });
     return this.#commit(changed ?? this.horizons);
+  }
+
+  drop(prefix: string): this {
+    const drop = { prefix: `k${prefix}`, version: ++this.#now };
+    return this.#commit(withDroppedRules(this.horizons, drop));
   }
 
   erase(prefix: string): this {
@@ -96,6 +102,20 @@ Deno.test("a removed exception costs no neighbor the versions that a pattern cou
   deepEqual(rules.map((rule) => [rule?.versionCount, rule?.countedFrom]), [[5, 1_200], [5, 990]]);
 });
 
+Deno.test("a removed exception is forgotten once the horizon has reached a drop of its keys", () => {
+  const shard = new Shard().set("t/*/", counted(5)).pass(100);
+  for (const name of ["a", "b"]) shard.set(`t/${name}/`, timed(0)).pass(100);
+  shard.set("t/a/", undefined).set("t/b/", undefined).drop("t/a/").drop("t/b/part/");
+  const state = () => shard.horizons.rules.map(({ prefix, countedFrom }) => [prefix, countedFrom]);
+  deepEqual(state(), [["kt/*/", 990], ["kt/a/", 1_300], ["kt/b/", 1_300]]);
+  const out = new ByteWriter();
+  encodeHorizons(shard.horizons, out);
+  const decoded = decodeHorizons(new ByteReader(out.view()));
+  deepEqual(decoded.rules, shard.horizons.rules);
+  shard.pass(100);
+  deepEqual(state(), [["kt/*/", 990], ["kt/b/", 1_300]]);
+});
+
 Deno.test("no number of removed exceptions shortens a neighbor's history, and each can be removed", () => {
   const shard = new Shard().set("t/*/", counted(5)).pass(100);
   const countedFrom = () => ruleOf(shard.horizons, "kt/neighbor/1")?.countedFrom;
@@ -117,6 +137,12 @@ Deno.test("no number of removed exceptions shortens a neighbor's history, and ea
     equal(countedFrom(), 990);
   }
   equal(count, ruleCountMax + derivedCountMax - 1);
+  const declared = () => shard.horizons.rules.filter(isDeclared).map(({ prefix }) => prefix);
+  shard.set("logs/", timed(0));
+  deepEqual(declared(), ["klogs/", "kt/*/"]);
+  shard.set("logs/", undefined).drop("t/0/").drop("t/1/").pass(100).set("t/new/", timed(0));
+  deepEqual([declared(), countedFrom()], [["kt/*/", "kt/new/"], 990]);
+  shard.set("t/new/", undefined);
   shard.set("t/*/", undefined).pass(100).pass(0).set("t/*/", counted(5));
   equal(shard.horizons.rules.length, 1);
 });

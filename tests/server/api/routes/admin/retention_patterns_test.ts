@@ -1,5 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { reshard } from "../../../../sharding/resharding/resharded_cluster.ts";
+import { commit } from "../../../../sharding/router/placed_cluster.ts";
 import { clientOf } from "../../../../support/server/cluster_client.ts";
 import { putText } from "../../../../support/sharding/entry_building.ts";
 import { withNode as withOldNode } from "../../../../support/server/real_node.ts";
@@ -69,6 +70,44 @@ Deno.test("a pattern keeps what its instances' literal rules keep, through a vac
   await check();
   await cluster.start([["a", cluster.kill("a")]]);
   await check();
+});
+
+Deno.test("a removed tenant leaves no rule under a pattern by count, and its neighbor keeps its versions", async () => {
+  await using cluster = await ArchivedCluster.open(["a"], { retentionMs: 5_000 });
+  const send = (line: string, body?: unknown) => {
+    const [method, path] = line.split(" ");
+    const headers = { "content-type": "application/json" };
+    return clientOf(cluster)(method, path, { body: JSON.stringify(body), headers });
+  };
+  const pass = async () => {
+    await cluster.run(10_000);
+    await cluster.put("later", "1");
+    await cluster.run(3_000);
+  };
+  await send("PUT /v1/admin/retention?prefix=t/*/", { versions: 3 });
+  const versions = new Map<string, string>();
+  for (const name of ["gone", "stays"]) {
+    await send(`PUT /v1/admin/retention?prefix=t/${name}/`, { retention: "0s" });
+  }
+  for (const name of ["gone", "stays", "neighbor"]) {
+    versions.set(name, (await send(`PUT /v1/kv/t/${name}/1`, { n: 1 })).body.versionstamp);
+    await send(`PUT /v1/kv/t/${name}/1`, { n: 2 });
+  }
+  await pass();
+  for (const name of ["gone", "stays"]) await send(`DELETE /v1/admin/retention?prefix=t/${name}/`);
+  await commit(cluster, { kind: "declare", declaration: { action: "drop", prefix: "t/gone/" } });
+  await cluster.start([["a", cluster.kill("a")]]);
+  // The horizons stand still for a while after a restart.
+  for (let count = 0; count < 12; count++) await pass();
+  for (const { replica } of cluster.member().node.parts.shards) {
+    deepEqual(replica.horizons.rules.map(({ prefix }) => prefix), ["kt/*/", "kt/stays/"]);
+  }
+  const found = [];
+  for (const [name, at] of versions) {
+    const { body } = await send(`GET /v1/kv/t/${name}/1?at=${at}`);
+    found.push(body.n ?? body.code);
+  }
+  deepEqual(found, ["version_vacuumed", "version_vacuumed", 1]);
 });
 
 scenario(
