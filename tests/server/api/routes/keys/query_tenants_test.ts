@@ -146,6 +146,30 @@ Deno.test("a tenant uses a shared index whose key segment its query fixes", asyn
   equal(entries[0].key, "t/north/user/x");
 });
 
+Deno.test("a shared index gives a tenant a scan's pages while arrays come and go, also at old versions", async () => {
+  await using tenants = await Tenants.open(await loneNode(2));
+  const { cluster } = tenants;
+  await createIndexes(cluster, "t/", "/2,at");
+  await putAll(cluster, [["t/north", { at: [101, 103] }]]);
+  const query = "where=/2=north&where=at>=100&where=at<120&order=at&limit=3";
+  const pageOf = async (rest: string) => {
+    const own = await tenants.list("north", `${query}&index=/2,at${rest}`);
+    deepEqual(own.entries, (await tenants.list("root", `${query}&index=none${rest}`)).entries);
+    return own;
+  };
+  const versions = [];
+  let after = "";
+  for (const at of [104, [0, 1_000], [104, 107], 105]) {
+    versions.push(await putAll(cluster, [["t/north/user/x", { at }]]));
+    after = `&after=${encodeURIComponent((await pageOf(after)).after)}`;
+  }
+  const firstKeys = [];
+  for (const version of versions) {
+    firstKeys.push((await pageOf(`&at=${versionstampText(version)}`)).entries[0].key);
+  }
+  deepEqual(firstKeys, ["100", "x", "100", "100"].map((name) => `t/north/user/${name}`));
+});
+
 Deno.test("advice names a pattern under partitions by segment, and beside another pattern", async () => {
   await using tenants = await Tenants.open(await loneNode());
   await tenants.fill("north/user/more");
