@@ -43,14 +43,15 @@ export const minuteMs = 60_000;
 export const windowMsMax = 15 * minuteMs;
 
 const keptCount = rowCountMax / 4;
+/** Each merges rows of one token. */
 const widenings: readonly ((name: RowName) => RowName)[] = [
   (
     [id, token, operation, pattern, detail],
   ) => [id, token, operation, widerPattern(pattern), detail],
   ([id, token, operation]) => [id, token, operation, "", other],
   ([id, token]) => [id, token, other, "", other],
-  () => [other, other, other, "", other],
 ];
+const otherTokensId = rowId([other, other, other, "", other]);
 
 export function rowId(name: RowName): RowId {
   return JSON.stringify(name);
@@ -118,15 +119,25 @@ export class RequestStatistics {
 
 /** Returns at most half a table of rows, with the same sums. */
 function compacted(rows: Rows): Rows {
-  const kept: Rows[number][] = [];
-  let rest: Rows = rows.toSorted(byCost);
+  const sorted = rows.toSorted(byCost);
+  const kept = sorted.slice(0, keptCount);
+  let rest: Rows = sorted.slice(keptCount);
+  // Widening is slow, and cannot merge the only row of a token. Among thousands of tokens, most have one.
+  const byToken = Map.groupBy(rest, ([id]) => id.slice(0, id.indexOf(",")));
+  const single = new Set(byToken.values().flatMap((own) => own.length === 1 ? own : []));
   for (const [level, widen] of widenings.entries()) {
-    if (kept.length + rest.length <= 2 * keptCount) break;
-    const count = keptCount >> level;
+    const { alone = [], shared = [] } = Object.groupBy(
+      rest,
+      (row) => single.has(row) ? "alone" : "shared",
+    );
+    const widened = mergedRows(shared.map(([id, totals]) => [rowId(widen(rowName(id))), totals]));
+    rest = [...alone, ...widened].sort(byCost);
+    if (kept.length + rest.length <= 2 * keptCount) return mergedRows([...kept, ...rest]);
+    const count = keptCount >> level + 1;
     kept.push(...rest.slice(0, count));
-    rest = mergedRows(rest.slice(count).map(([id, totals]) => [rowId(widen(rowName(id))), totals]));
+    rest = rest.slice(count);
   }
-  return mergedRows([...kept, ...rest]);
+  return mergedRows([...kept, ...rest.map(([, totals]) => [otherTokensId, totals] as const)]);
 }
 
 function byCost(left: Rows[number], right: Rows[number]): number {

@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { mock } from "node:test";
 import {
   minuteMs,
   other,
@@ -41,6 +42,28 @@ for (const [kind, [nameOf, merged]] of Object.entries(floods)) {
     ok(statistics.take().length <= rowCountMax);
   });
 }
+
+Deno.test("RequestStatistics decodes few rows while thousands of tokens take turns", () => {
+  const statistics = new RequestStatistics();
+  const parse = mock.method(JSON, "parse");
+  try {
+    for (let at = 0; at < 5_000; at++) statistics.add(rowId(floods.tokens[0](at)), call(30), 0);
+  } finally {
+    parse.mock.restore();
+  }
+  ok(parse.mock.callCount() < 100, `${parse.mock.callCount()} rows were decoded`);
+});
+
+Deno.test("RequestStatistics finds a token that spreads its load, among thousands of others", () => {
+  const statistics = new RequestStatistics();
+  for (let at = 0; at < 5_000; at++) {
+    const isSpreader = at % 10 === 0;
+    statistics.add(rowId(floods[isSpreader ? "prefixes" : "tokens"][0](at)), call(30), 0);
+  }
+  const rows = statistics.recent(0, { windowMs: minuteMs, tokenId: "b" });
+  deepEqual(rowName(rows[0][0]), floods.prefixes[1]);
+  equal(sumBy(rows, ([, { calls }]) => calls), 500);
+});
 
 Deno.test("RequestStatistics reports a window of one token, and drops old minutes", () => {
   const statistics = new RequestStatistics();
