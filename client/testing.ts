@@ -135,7 +135,9 @@ function defaultCommand(): string[] {
   const [packaged, source] = [pathOf("../../bin/ankylo"), pathOf("../server/main.ts")];
   if (existsSync(source)) {
     const deno = process.versions.deno ? process.execPath : "deno";
-    const flags = "--v8-flags=--max-semi-space-size=8,--expose-gc --no-prompt".split(" ");
+    const flags =
+      "--v8-flags=--max-semi-space-size=8,--expose-gc,--no-allocation-site-pretenuring --no-prompt"
+        .split(" ");
     return [deno, "run", ...flags, "--quiet", "--allow-all", "--no-check", source];
   }
   if (!existsSync(packaged)) return ["ankylo"];

@@ -15,7 +15,8 @@
 export function runtimeFlags(main: string): readonly string[] {
   return [
     // The memory plan assumes a small young generation, and the memory guard requests collections.
-    "--v8-flags=--max-semi-space-size=8,--expose-gc",
+    // After a burst of slow requests, pretenuring would put the objects of all later ones into the old generation.
+    "--v8-flags=--max-semi-space-size=8,--expose-gc,--no-allocation-site-pretenuring",
     "--no-prompt",
     // A checkout gets these features and its lockfile from `deno.jsonc`. A bundle must ignore the user's project.
     ...main.endsWith(".ts")

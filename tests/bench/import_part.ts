@@ -150,7 +150,7 @@ async function runImport(
       ...[
         "run",
         "-A",
-        "--v8-flags=--max-semi-space-size=8,--expose-gc",
+        "--v8-flags=--max-semi-space-size=8,--expose-gc,--no-allocation-site-pretenuring",
         resolve(source, "server/main.ts"),
       ],
       ...["import", path, "--url", `http://127.0.0.1:${port}`, "-o", "json"],

@@ -21,7 +21,12 @@ export interface MeteredNode {
 type Output = ReadableStream<Uint8Array>;
 
 const main = fileURLToPath(new URL("../../server/main.ts", import.meta.url));
-const program = ["run", "--v8-flags=--max-semi-space-size=8,--expose-gc", "-A", main];
+const program = [
+  "run",
+  "--v8-flags=--max-semi-space-size=8,--expose-gc,--no-allocation-site-pretenuring",
+  "-A",
+  main,
+];
 const sampleMs = 100;
 
 /** The processes of one benchmark. */

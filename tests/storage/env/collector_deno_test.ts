@@ -19,3 +19,23 @@ Deno.test("shrinkHeap() returns the pages of the young generation", () => {
   const [before, after] = JSON.parse(execFileSync(Deno.execPath(), args, { encoding: "utf8" }));
   ok(after < before / 2, `${before} bytes before, and ${after} after`);
 });
+
+const burstProgram = `
+  import { getHeapSpaceStatistics } from "node:v8";
+  const oldBytes = () =>
+    getHeapSpaceStatistics().find(({ space_name }) => space_name === "old_space").space_used_size;
+  const request = (at) => ({ at, next: at + 1 });
+  globalThis.waiting = [];
+  for (let at = 0; at < 2_000_000; at++) waiting.push(request(at));
+  gc();
+  const before = oldBytes();
+  globalThis.running = [];
+  for (let at = 0; at < 600_000; at++) running[at % 8] = request(at);
+  console.log(JSON.stringify(oldBytes() - before));
+`;
+
+Deno.test("with a node's flags, objects die young after a burst in which their like survived", () => {
+  const args = ["eval", "--no-config", launcherFlags, burstProgram];
+  const grownBytes = JSON.parse(execFileSync(Deno.execPath(), args, { encoding: "utf8" }));
+  ok(grownBytes < 2_000_000, `The old generation grew by ${grownBytes} bytes`);
+});

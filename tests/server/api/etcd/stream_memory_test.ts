@@ -209,7 +209,13 @@ async function startLimited(stack: AsyncDisposableStack) {
   const url = `http://127.0.0.1:${apiPort}`;
   const server = stack.use(
     new RunningProcess([
-      ...["run", "-A", "--v8-flags=--max-semi-space-size=8,--expose-gc", "server/main.ts", "serve"],
+      ...[
+        "run",
+        "-A",
+        "--v8-flags=--max-semi-space-size=8,--expose-gc,--no-allocation-site-pretenuring",
+        "server/main.ts",
+        "serve",
+      ],
       ...["--data-dir", nodes.newPath(), "--memory-limit", "512MiB"],
       ...["--listen", `127.0.0.1:${apiPort}`, "--etcd-listen", `127.0.0.1:${port}`],
     ]),
