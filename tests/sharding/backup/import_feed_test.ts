@@ -56,7 +56,7 @@ Deno.test("ImportFeed sends imports in order, and one again under its number if 
   deepEqual(failures.map((failure) => failure?.slice(0, 8) ?? ""), [
     "",
     "Lost",
-    "its vers",
+    "a shard ",
     "",
     "",
   ]);
