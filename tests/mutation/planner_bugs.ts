@@ -10,6 +10,7 @@ const planner = ["tests/sharding/shard/query/planner_test.ts"];
 const plans = ["tests/server/api/routes/keys/query_plans_test.ts"];
 const tenants = ["tests/server/api/routes/keys/query_tenants_test.ts"];
 const isolation = ["tests/server/api/routes/keys/query_isolation_test.ts"];
+const work = ["tests/server/api/routes/keys/query_tenant_work_test.ts"];
 const odd = { tests: plans, filter: "as a scan does" };
 
 /** The table. */
@@ -41,6 +42,20 @@ export const plannerBugs: readonly PlantedBug[] = [
     find: "this.#counts ??= within === undefined",
     replace: "this.#counts ??= true",
     tests: isolation,
+  },
+  {
+    name: "a tenant's plan is chosen from the first counts",
+    file: "sharding/shard/query/confined_counts.ts",
+    find: "examinedCount < countMax || countMax >= manyKeysCount",
+    replace: "true",
+    tests: work,
+  },
+  {
+    name: "a trial takes every entry for a match",
+    file: "sharding/shard/query/trial.ts",
+    find: "if (this.#isMatch(this.#cursor))",
+    replace: "if (true)",
+    tests: work,
   },
   {
     name: "a probe finds no arrays",

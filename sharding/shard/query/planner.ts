@@ -10,8 +10,9 @@
  * A disjunction narrows no path. If the best paths of its branches (`branchesOf`) cost less together, the lane is
  * split, and each branch is a lane with a plan of its own.
  *
- * A caller that shares an index with others gets its numbers and its sample from `confined_counts.ts`, and its array
- * fields from `own_arrays.ts`. One that may read all keys of its indexes is planned like root.
+ * A caller that shares an index with others gets its numbers from `confined_counts.ts` and `trial.ts`, and its array
+ * fields from `own_arrays.ts`. Those numbers begin low, and the path that looks cheapest is read further until its
+ * cost is known. A caller that may read all keys of its indexes is planned like root.
  *
  * Planning stays cheaper than the query. A path that surely costs little is taken at once, and a part of the sample
  * is tried before the whole.
@@ -28,7 +29,7 @@ import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "../documents/filter.ts";
 import { branchesOf, type Condition, isOfField } from "../documents/conditions.ts";
-import { confinedCounts } from "./confined_counts.ts";
+import { ConfinedCounts, confinedCounts } from "./confined_counts.ts";
 import { mayHaveEntries, storeForPlan } from "./confined_store.ts";
 import { isConfinedTo, isReadable, ownsIndexes } from "./index_scope.ts";
 import { type ArraySource, withOwnArrays } from "./own_arrays.ts";
@@ -39,6 +40,7 @@ import { mayHaveOdd, oddSpanOf, PathCursor, startOf } from "./path_cursor.ts";
 import { stepCountMax } from "./run.ts";
 import { type CountedTree, type Counts, evenly, treeCounts } from "./span_counts.ts";
 import { groupOf, lacksOnlyKeyOrder, tieCountOf, tieScanLength } from "./ties.ts";
+import { Trial } from "./trial.ts";
 import { compareRanks, type Rank, rankOf } from "./ranking.ts";
 import type { Estimate, Plan, PlanWishes } from "../api/query_plan.ts";
 
@@ -92,6 +94,8 @@ const gapCount = 4;
 const blindShare = 0.25;
 /** The entries and pauses of a path that are read to find the group in which a page ends. */
 const peekedCountMax = 128;
+/** The entries of each path that are counted at first, for a caller that shares an index. */
+const firstCountMax = 64;
 /** Most branches that are planned for one lane, over all its disjunctions. */
 const branchCountMax = 8;
 
@@ -110,7 +114,7 @@ export function planOf(
   const path = forced ??
     (paths.length === 1 ? paths[0] : costing.plainPath() ?? costing.bestPath());
   const maySplit = !forced && !request.isBranch && !query.where.every(isOfField);
-  const splitAt = maySplit ? cheapestSplit(request, source, costing.estimates()[0]) : undefined;
+  const splitAt = maySplit ? cheapestSplit(request, source, costing) : undefined;
   const oddSpan = mayHaveOdd(path, keySpans, source.store) ? oddSpanOf(path, keySpans) : undefined;
   const isOddFree = oddSpan === undefined ||
     (isConfined && !mayHaveEntries(source.store, oddSpan, at));
@@ -184,12 +188,17 @@ function pathsOf(
 function cheapestSplit(
   request: PlanRequest,
   source: CallerSource,
-  single: Estimate,
+  single: Costing,
 ): number | undefined {
   const { query, range, examinedCountMax = Infinity } = request;
   if (range === undefined) return undefined;
   let splitAt: number | undefined;
-  let leastCost = single.examinedCount > examinedCountMax ? Infinity : single.cost;
+  let leastCost = Infinity;
+  const isLeast = (cost: number): boolean => {
+    if (cost >= leastCost) return false;
+    const [best] = single.estimates(cost);
+    return cost < best.cost || best.examinedCount > examinedCountMax;
+  };
   let leftCount = branchCountMax;
   for (const place of query.where.keys()) {
     const branches = branchesOf(query.where, place);
@@ -197,14 +206,14 @@ function cheapestSplit(
     leftCount -= branches.length;
     let cost = 0;
     let examinedCount = 0;
-    for (const where of branches) {
+    const isBetter = branches.every((where) => {
       const branch = { ...request, query: { ...query, where }, keySpans: keySpansOf(range, where) };
       const [best] = new Costing(branch, source, pathsOf(branch, source).paths).estimates();
       examinedCount += best.examinedCount;
       cost += examinedCount > examinedCountMax ? Infinity : best.cost;
-      if (cost >= leastCost) break;
-    }
-    if (cost < leastCost) [splitAt, leastCost] = [place, cost];
+      return isLeast(cost);
+    });
+    if (isBetter) [splitAt, leastCost] = [place, cost];
   }
   return splitAt;
 }
@@ -222,6 +231,8 @@ class Costing {
   readonly #paths: readonly Path[];
   readonly #isShown: boolean;
   #counts: Counts | undefined;
+  /** The group of each path in which the page would end. */
+  readonly #lastGroups = new Map<Path, string | undefined>();
   readonly #oddCounts = new Map<Path, number>();
   #estimates: readonly Estimate[] | undefined;
 
@@ -239,7 +250,15 @@ class Costing {
     const [paths, isShown] = [this.#paths, this.#isShown];
     return this.#counts ??= within === undefined
       ? treeCounts(this.#source, keySpans, paths.length)
-      : confinedCounts(this.#source, { store, within, keySpans, paths, version, isShown });
+      : confinedCounts(this.#source, {
+        store,
+        within,
+        keySpans,
+        paths,
+        version,
+        firstCountMax,
+        isShown,
+      });
   }
 
   /** Returns a path that surely costs little; undefined if there is none. */
@@ -254,14 +273,20 @@ class Costing {
   }
 
   bestPath(): Path {
+    if (this.#isScanNeedless()) return this.#paths[1];
     const [{ index }] = this.estimates();
     return this.#paths.find((path) => path.index === index) ?? this.#paths[0];
   }
 
-  /** Returns the estimates of all paths, the best first. */
-  estimates(): readonly Estimate[] {
+  /** Returns the estimates of all paths, the best first. @param costMax Above it, they may be too low. */
+  estimates(costMax = Infinity): readonly Estimate[] {
     if (this.#estimates !== undefined) return this.#estimates;
     const { wantedCount } = this.#request;
+    const { counts } = this;
+    if (counts instanceof ConfinedCounts) {
+      const estimates = this.#estimatesByReading(counts, costMax);
+      return estimates[0].cost > costMax ? estimates : this.#estimates = estimates;
+    }
     const all = this.#paths.map((path) => this.#counted(path));
     const isOpen = wantedCount > 0 &&
       all.some(({ path, isOrdered }) => isOrdered && !this.#isAllMet(path)) &&
@@ -276,14 +301,60 @@ class Costing {
     return this.#estimates = estimates;
   }
 
+  /** Tells whether the only index costs no more than the scan, so that counting both would be wasted. */
+  #isScanNeedless(): boolean {
+    const [, path, other] = this.#paths;
+    const request = this.#request;
+    return request.wantedCount === 0 && other === undefined && path.index?.arrayFields === 0 &&
+      this.counts instanceof ConfinedCounts && isCovered(path, request) &&
+      isConfinedTo(path, request.keySpans) && this.#oddCount(path) === 0;
+  }
+
+  /** Reads further in the path that looks cheapest, until nothing more is to be learned about it. */
+  #estimatesByReading(counts: ConfinedCounts, costMax: number): Estimate[] {
+    const { query: { where }, wantedCount } = this.#request;
+    const all = this.#paths.map((path) => this.#counted(path));
+    const narrowest = narrowestOf(all);
+    const matchCount = inKeys(narrowest) * guessedShare(where, narrowest, all);
+    using opened = new DisposableStack();
+    const trials = new Map<Path, Trial>();
+    const trialOf = (path: Path) =>
+      trials.getOrInsertComputed(
+        path,
+        () => opened.use(new Trial(this.#source.store, path, this.#request)),
+      );
+    const rivalOf = (counted: Counted) => {
+      const isPage = wantedCount > 0 && counted.isOrdered;
+      const trial = isPage && !this.#isAllMet(counted.path) ? trialOf(counted.path) : undefined;
+      while (this.#isShown && trial?.advance());
+      const walkedCount = isPage ? trial?.walkedCount ?? wantedCount : Infinity;
+      const count = Math.max(counted.count, trial?.count ?? 0);
+      const estimate = this.#estimate(counted, Math.min(count, walkedCount), matchCount);
+      return { counted, trial, estimate };
+    };
+    const rivals = all.map(rivalOf);
+    for (;;) {
+      rivals.sort((left, right) => this.#compare(left.estimate, right.estimate));
+      const [{ counted, trial, estimate }] = rivals;
+      if (estimate.cost > costMax) break;
+      const mayEndEarly = counts.isUnfinished(counted.path) ||
+        estimate.examinedCount < counted.count;
+      if (mayEndEarly && trial?.advance()) rivals[0] = rivalOf(counted);
+      else if (counts.countFurther(counted.path, estimate.examinedCount)) {
+        this.#oddCounts.delete(counted.path);
+        rivals[0] = rivalOf(this.#counted(counted.path));
+      } else break;
+    }
+    return rivals.map(({ estimate }) => estimate);
+  }
+
   #estimatesBy(all: readonly Counted[], tried: readonly SampledEntry[]): Estimate[] {
     const { query: { where, order }, isReverse, after, wantedCount } = this.#request;
-    const { examinedCountMax = Infinity } = this.#request;
     const compare = (left: Rank, right: Rank) => compareRanks({ order, isReverse }, left, right);
     const ranksOf = (entries: readonly SampledEntry[]) =>
       entries.map(({ key, document }) => rankOf(order, key, document));
     const isAhead = (rank: Rank) => after === undefined || compare(rank, after) > 0;
-    const narrowest = all.reduce((best, one) => inKeys(one) < inKeys(best) ? one : best);
+    const narrowest = narrowestOf(all);
     const candidates = meeting(narrowest.path.met, tried);
     const matches = meeting(where.filter((one) => !narrowest.path.met.includes(one)), candidates);
     // The guess counts as one more entry of the sample.
@@ -310,12 +381,18 @@ class Costing {
       const gap = far > near ? (placeOf(far) - place) / (far - near) : count / members.length;
       return Math.max(place - (near - wanted) * gap, Math.min(place, wanted * gap));
     };
+    return all.map((one) => this.#estimate(one, Math.min(one.count, walkedCount(one)), matchCount))
+      .sort((left, right) => this.#compare(left, right));
+  }
+
+  /** Orders estimates, the better one first. */
+  #compare(left: Estimate, right: Estimate): number {
+    const { wantedCount, examinedCountMax = Infinity } = this.#request;
     const isOver = ({ examinedCount }: Estimate) => Number(examinedCount > examinedCountMax);
     // Other lanes may leave some of their share. So among counts beyond it, the shortest is the least likely to fail.
     const excess = (one: Estimate) =>
       wantedCount === 0 ? isOver(one) * one.examinedCount : isOver(one);
-    return all.map((one) => this.#estimate(one, Math.min(one.count, walkedCount(one)), matchCount))
-      .sort((left, right) => excess(left) - excess(right) || left.cost - right.cost);
+    return excess(left) - excess(right) || left.cost - right.cost;
   }
 
   #estimate(counted: Counted, walkedCount: number, matchCount = 0): Estimate {
@@ -354,9 +431,15 @@ class Costing {
 
   /** Counts the group of the entry at which the page would end if all entries matched. */
   #tieCount(path: Path, count: number): number {
-    const { query, at: version, after, wantedCount } = this.#request;
+    const { query, wantedCount } = this.#request;
     if (wantedCount === 0 || isInOrder(path)) return 0;
     if (path.orderedCount === 0) return lacksOnlyKeyOrder(path, query) ? count : 0;
+    const group = this.#lastGroups.getOrInsertComputed(path, () => this.#lastGroupOf(path));
+    return group === undefined ? 0 : tieCountOf(path, group, this.counts);
+  }
+
+  #lastGroupOf(path: Path): string | undefined {
+    const { at: version, after, wantedCount } = this.#request;
     const { store } = this.#source;
     const { from } = startOf(path, [], { last: undefined, after });
     const cursor = new PathCursor(
@@ -372,9 +455,7 @@ class Costing {
     } finally {
       cursor.close();
     }
-    return last === undefined
-      ? 0
-      : tieCountOf(path, groupOf(path, partsOf(last, path.head)), this.counts);
+    return last === undefined ? undefined : groupOf(path, partsOf(last, path.head));
   }
 
   /** Tells whether every entry of a path is a match. */
@@ -406,6 +487,10 @@ class Costing {
 
 function inKeys({ count, keyShare }: Counted): number {
   return count * keyShare;
+}
+
+function narrowestOf(all: readonly Counted[]): Counted {
+  return all.reduce((best, one) => inKeys(one) < inKeys(best) ? one : best);
 }
 
 /** Returns the share of matches in a path, if fields had nothing to do with each other. */
