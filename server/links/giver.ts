@@ -102,8 +102,9 @@ export class Giver {
       if (body.page === undefined) return body;
       this.#pageAtMs = clock.monotonicMs();
       const { lenders } = states.book.lenders ? await states.read("book", body.page.version) : {};
-      if (!lenders?.includes(link.peer.name)) return body;
-      return { ...body, page: { ...body.page, mayLack: true } };
+      const page = { ...body.page, starts: states.book.starts ?? [] };
+      if (!lenders?.includes(link.peer.name)) return { ...body, page };
+      return { ...body, page: { ...page, mayLack: true } };
     } catch (error) {
       if (!(error instanceof ShardError) || error.code !== "version_vacuumed") throw error;
       const { position, piece } = ask;

@@ -63,6 +63,8 @@ export interface Head {
   /** The sender's knowledge of the receiver's identities, and the version of the last page that it has taken. */
   readonly known: Seen;
   readonly position: number;
+  /** The `starts` of that page. */
+  readonly starts?: readonly number[];
   readonly terms: Terms;
   readonly isSetBack: boolean;
   /** Set while the sender's calls with pages keep failing: the last error. */
@@ -145,6 +147,8 @@ export interface Page {
   readonly hasMore: boolean;
   /** Set if the giver may have lost writes that the taker holds. Then the page only adds. */
   readonly mayLack?: boolean;
+  /** The times of the giver's last starts (`setbacks.ts`). Absent up to release 0.6.0. */
+  readonly starts?: readonly number[];
   /** Of a copy: the ranges whose sums differ, the knowledge in the ask, and the part that is done, in 1,000. */
   readonly differing?: readonly KeyRange[];
   readonly basis?: Knowledge;
@@ -199,6 +203,8 @@ export const pageKeyCountMax = 12_288;
 export const bucketCountMax = 1_024;
 /** Most keys that a check names. */
 export const namedCountMax = 1_000;
+/** Most starts that a page names. */
+export const startCountMax = 8;
 
 const headSizeBytesMax = 8_388_608;
 /** The work of a join grows with the square of it. */
@@ -222,6 +228,8 @@ export const placeFields = {
   position: is.count,
   piece: is.maybe(is.object({ version: is.whole(1, is.versionEnd), start: is.key })),
 };
+
+export const startsShape: is.Shape<Page["starts"]> = is.maybe(is.list(is.count, startCountMax));
 
 const bucketsShape: is.Shape<readonly Bucket[]> = (value) => {
   const bucket = is.object<Bucket>({ end: is.maybe(is.key), count: is.count, sum: is.count });
@@ -249,6 +257,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     former: is.list(is.identity, 1_024),
     known: is.seen,
     position: is.count,
+    starts: startsShape,
     terms: termsShape,
     isSetBack: is.flag,
     stuck: is.maybe(is.text(1_024)),
@@ -289,6 +298,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     knowledge: is.knowledge,
     hasMore: is.flag,
     mayLack: is.maybe(is.flag),
+    starts: startsShape,
     differing: is.maybe(is.ranges(is.object<KeyRange>({ start: is.key, end: is.maybe(is.key) }))),
     basis: is.maybe(is.knowledge),
     permille: is.maybe(is.whole(0, 1_000)),

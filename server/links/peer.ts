@@ -129,6 +129,7 @@ export class Peer {
       from: { name: rows[0].name, root: rows[0].root, identity, id },
       ...{ to: peer, former, known, terms, digest, checkId: this.wanted?.id },
       position: states.placeOf(link).position,
+      starts: states.startsOf(link),
       isSetBack: setbacks.isSetBack,
       stuck: this.#haltDetail ?? this.#stuck,
       clockMicros: reads.versionNow,

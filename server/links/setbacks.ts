@@ -9,6 +9,9 @@
  * old identity before all peers have spoken. If that takes too long, the cluster begins a new past at its last commit
  * before the start. That costs a copy, and is right whether it was set back or not.
  *
+ * Commits of a clone, or of a cluster whose clock is behind, can have lower versions than the lost ones. So each page
+ * names the last starts, and the peer echoes them. No commit is shared that follows a start which the peer lacks.
+ *
  * A **recovery** after a lost majority may take commits from one shard and leave those of the others. No head shows
  * that, and no version divides what is lost from what is not. So the cluster begins a new past, copies from each peer
  * as if it knew no write, and gives nothing until then. After that it holds again all that it says it knows.
@@ -25,13 +28,19 @@
  *   them or its log was gone when it started, the new timeline begins at its last page. A later
  *   write can then get two IDs and reappear after a delete. If the log went after the start, this
  *   concerns only writes from 2 s before the first start that followed the last page.
- * - Writes can be lost if a cluster and its clone both accept them, or if a rolled-back cluster
- *   commits while its clock is behind the lost commits. They then pass for shared history.
+ * - A clone, or a rolled-back cluster whose clock is behind the lost commits, can lose the writes
+ *   that it commits within 10 s of its last page, if it starts again or changes its leader. They pass
+ *   for shared history unless the echo shows its first start. It does not if the peer has no page of
+ *   the lost history with `starts`, if the copied folders hold a start that followed their last page,
+ *   or if the start was not noted: the clock was at most 2 s behind the last page, or was corrected
+ *   before the links ran.
+ * - A start in the copied folders passes for a later one once the lost history has noted 8 more.
+ *   Writes between that start and the copy then get two IDs.
  *
  * @module
  */
 import type { Clock, Random } from "../../storage/env/mod.ts";
-import type { Head } from "./message.ts";
+import { type Head, startCountMax } from "./message.ts";
 import type { LinkReads } from "./reads.ts";
 import { type Book, type Definition, type States } from "./states.ts";
 
@@ -122,7 +131,9 @@ export class Setbacks {
     if (mayBeStart && !this.#start && links.some((link) => link.identity === identity)) {
       const last = await reads.lastCommit(started - startMicros, states.soon) ?? 0;
       const after = Math.max(last, givenAt, pasts[pasts.length - 1].after);
-      await states.commit({ book: { ...book, start: { identity, after, givenAt, at: started } } });
+      const start = { identity, after, givenAt, at: started };
+      const starts = [...book.starts ?? [], started].slice(-startCountMax);
+      await states.commit({ book: { ...book, start, starts } });
     }
     this.#isStartNoted = true;
   }
@@ -195,7 +206,7 @@ export class Setbacks {
     if (!await this.#has(known, () => states.book)) missing = known;
     if (!await this.#has(position, () => states.find(link.peer.name))) missing = position;
     if (missing !== undefined) {
-      const last = await this.#lastShared(link, missing);
+      const last = this.#beforeOwnStart(await this.#lastShared(link, missing), head);
       await states.change(async () => {
         if (this.isSetBack || identity !== states.identity) return;
         const after = Math.max(last, states.settings.pasts.at(-1)?.after ?? 0);
@@ -274,6 +285,18 @@ export class Setbacks {
     // Else both may have run side by side, or this clock is behind.
     const isSuccessor = missing < this.#beganMicros && last - givenAt < ungivenMicrosMax;
     return isSuccessor ? last : await lastUpTo(Math.min(missing, givenAt));
+  }
+
+  /**
+   * Lowers a commit to the last one before the start, if the history that a peer has followed lacks that start. The log
+   * cannot tell: a start before the missing commit may also have been in the folders when they were copied.
+   */
+  #beforeOwnStart(last: number, { to, position, starts }: Head): number {
+    const start = this.#start;
+    if (start?.at === undefined || last < start.at) return last;
+    // A page from before the start could not name it.
+    const isLater = to.identity === start.identity && position > start.givenAt;
+    return isLater && starts?.includes(start.at) === false ? Math.min(last, start.after) : last;
   }
 
   /** Returns the commit that was noted at the start, if the cluster was stopped at a version. That needs no log. */

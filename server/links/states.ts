@@ -47,7 +47,7 @@ import {
 import { everywhere, type Knowledge, united, within } from "./knowledge.ts";
 import type { LinkDirection, LinkError, LinkView } from "./link_admin.ts";
 import type { LinkTokens, StoredAddress } from "./link_tokens.ts";
-import { type End, type Place, placeFields, type Terms } from "./message.ts";
+import { type End, type Place, placeFields, startsShape, type Terms } from "./message.ts";
 import type { LinkReads } from "./reads.ts";
 import * as is from "./shape.ts";
 
@@ -97,6 +97,8 @@ export interface Book {
     /** The time of the start, as a version. Release 0.6.0 does not record it. */
     readonly at?: number;
   };
+  /** The `at` of the last starts, oldest first. Pages carry them, and peers echo them. */
+  readonly starts?: readonly number[];
   /** The pasts that have begun because a peer was silent, each with the identity before it. */
   readonly unconfirmed?: readonly (Past & { readonly former: number })[];
   /** The recoveries that the cluster had behind it when this identity began. */
@@ -108,6 +110,8 @@ export interface Book {
 /** The place in a peer's log. It counts only while both ends are those of `pair`. */
 interface Progress extends Place {
   readonly pair: string;
+  /** The `starts` of the last page. */
+  readonly starts?: readonly number[];
 }
 
 /** A commit that has joined keys, and the knowledge around it. */
@@ -161,7 +165,10 @@ const shapes: { [Name in keyof Contents]: is.Shape<Contents[Name]> } = {
   taken: is.object({
     knowledge: is.knowledge,
     doubted: is.seen,
-    places: is.list(is.object<Progress>({ ...placeFields, pair: is.text(256) }), 256),
+    places: is.list(
+      is.object<Progress>({ ...placeFields, pair: is.text(256), starts: startsShape }),
+      256,
+    ),
   }),
   directory: is.object<Contents["directory"]>({
     rows: rowsShape,
@@ -287,6 +294,11 @@ export class States {
   placeOf(link: Definition, { places } = this.taken): Place {
     const { position = 0, piece } = places.find(({ pair }) => pair === pairOf(link)) ?? {};
     return { position, piece };
+  }
+
+  /** Returns the starts that a peer has named in its last page. */
+  startsOf(link: Definition): Progress["starts"] {
+    return this.taken.places.find(({ pair }) => pair === pairOf(link))?.starts;
   }
 
   /** Returns what is known of the keys of a link, with the own writes up to a version. */

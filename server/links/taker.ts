@@ -158,9 +158,10 @@ export class Taker {
     }
     checking(() => checkSize([...knowledge, { start: "", seen: doubted }]));
     const isComplete = position > 0 && place.position > 0 && end === undefined;
+    const progress = { ...place, pair: pairOf(link), starts: page.starts };
     await states.commit({
       book: states.isLender(link) && place.position > 0 ? states.withoutLender(link) : undefined,
-      taken: { knowledge, doubted, places: [...places, { ...place, pair: pairOf(link) }] },
+      taken: { knowledge, doubted, places: [...places, progress] },
       directory: isComplete && body.mets ? withMets(states, link, body.mets) : undefined,
     }, changes);
     return true;

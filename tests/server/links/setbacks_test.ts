@@ -325,6 +325,114 @@ Deno.test("A second start without the log keeps the writes made while the clock 
   }
 });
 
+/** Lets a learn of its rollback from b, resumes the link, and compares the keys and conflicts of both. */
+async function resumeAndExpect(all: LinkedClusters, texts: Record<string, string>): Promise<void> {
+  const [a, b] = [all.site("a"), all.site("b")];
+  all.heal();
+  await all.until("it stops", async () => (await a.view("b"))?.reason === "peer_rolled_back");
+  await a.links.order("b", "resume", a.soon);
+  await all.settled();
+  for (const site of [a, b]) {
+    deepEqual(await site.texts(), texts);
+    equal((await site.links.list(site.soon)).links[0].conflictCount, 0);
+  }
+}
+
+for (const behindMs of [0, 4_500, 60_000]) {
+  Deno.test(`A second start keeps the writes made while the clock was ${behindMs} ms behind`, {
+    ignore: !isLongRun,
+  }, async () => {
+    await using all = await LinkedClusters.open({ a: {}, b: {} });
+    const a = all.site("a");
+    await all.link("a", "b");
+    await a.put("replaced", "x");
+    await all.settled();
+    const setBack = await a.copyFolders();
+    await all.clock.sleep(2_000);
+    await a.put("lost", "x");
+    await all.settled();
+    await setBack();
+    all.cut("a", "b");
+    await all.clock.sleep(3_000);
+    a.aheadMs = -behindMs;
+    await a.start();
+    await a.put("new", "x");
+    await a.put("replaced", "y");
+    await a.stop();
+    deepEqual(
+      all.faults.splice(0).map((fault) => (fault as { event: string }).event),
+      behindMs === 60_000 ? ["clock_wrong"] : [],
+    );
+    a.aheadMs = 0;
+    await all.clock.sleep(3_000);
+    await a.start();
+    await resumeAndExpect(all, { lost: "x", new: "x", replaced: "y" });
+  });
+}
+
+for (const restarted of ["nobody", "the clone", "all"]) {
+  Deno.test(`A clone keeps the writes made right after its last page if ${restarted} restarted`, {
+    ignore: !isLongRun,
+  }, async () => {
+    await using all = await LinkedClusters.open({ a: {}, b: {} });
+    const [a, b] = all.sites.values();
+    await all.link("a", "b");
+    await a.put("replaced", "x");
+    await all.settled();
+    const twin = await a.clone();
+    await twin.put("new", "x");
+    await twin.put("replaced", "y");
+    await all.clock.sleep(1_500);
+    await a.put("lost", "x");
+    await all.settled();
+    if (restarted === "all") {
+      await a.stop().then(() => a.start());
+      await a.put("lost", "x");
+      await all.settled();
+    }
+    await a.stop();
+    if (restarted === "all") await b.stop().then(() => b.start());
+    if (restarted !== "nobody") {
+      await twin.stop();
+      await all.clock.sleep(3_000);
+      await twin.start();
+    }
+    all.sites.set("a", twin);
+    await resumeAndExpect(all, { lost: "x", new: "x", replaced: "y" });
+  });
+}
+
+for (const restartCount of [0, 2]) {
+  Deno.test(`A write after a start in the copied folders keeps its ID: ${restartCount} restarts`, {
+    ignore: !isLongRun,
+  }, async () => {
+    await using all = await LinkedClusters.open({ a: {}, b: {} });
+    const a = all.site("a");
+    await all.link("a", "b");
+    await all.settled();
+    all.cut("a", "b");
+    await all.clock.sleep(500);
+    await a.stop().then(() => a.start());
+    await all.clock.sleep(1_500);
+    await a.put("replaced", "x");
+    await a.put("deleted", "x");
+    const setBack = await a.copyFolders();
+    all.heal();
+    for (let count = 0; count <= restartCount; count++) {
+      if (count > 0) await a.stop().then(() => a.start());
+      await a.put("lost", "x");
+      await all.settled();
+    }
+    await setBack();
+    all.cut("a", "b");
+    await all.clock.sleep(3_000);
+    await a.start();
+    await a.put("replaced", "y");
+    await a.delete("deleted");
+    await resumeAndExpect(all, { lost: "x", replaced: "y" });
+  });
+}
+
 Deno.test(
   "A setback that only a silent peer knows of loses nothing",
   { ignore: !isLongRun },
