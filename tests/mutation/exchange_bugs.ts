@@ -29,7 +29,7 @@ export const exchangeBugs: readonly PlantedBug[] = [
   bug("a mesh sends each write four times", "giver", ["join === undefined", "true"]),
   bug("a setback is not looked for", "setbacks", ["version === 0 ||", "true ||"]),
   bug("the first peer is given to at once", "setbacks", [">= waitMs;", ">= 0;"]),
-  bug("a silent peer is forgotten", "setbacks", ["if (givenAt < started &&", "if (false &&"]),
+  bug("a silent peer is forgotten", "setbacks", ["if (mayBeStart &&", "if (false &&"]),
   bug("an idle cluster takes itself for a clone", "setbacks", [
     "isSuccessor ? last",
     "false ? last",
@@ -43,6 +43,8 @@ export const exchangeBugs: readonly PlantedBug[] = [
   ]),
   bug("a clone claims what its twin wrote", "setbacks", ["missing < this.#beganMicros &&", ""]),
   bug("a clone that was cut off does", "setbacks", ["last - givenAt < ungivenMicrosMax", "true"]),
+  bug("a second start hides the first", "setbacks", ["isLater && starts", "false && starts"]),
+  bug("no start is shared", "setbacks", ["starts?.includes(start.at) === false", "true"]),
   bug("a check spares what a taker wrote", "comparison", [
     'link.direction === "in"',
     "false",

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { AdminCommand } from "../../../sharding/cluster/state/member.ts";
-import { decodeMessage } from "../../../server/links/message.ts";
+import { decodeMessage, encodeMessage } from "../../../server/links/message.ts";
 import { recoverQuorum } from "../../../server/node/lifecycle.ts";
 import { linksOf } from "../../../sharding/shard/conflicts/settings.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
@@ -158,7 +158,7 @@ Deno.test("After recover-quorum nothing is given until each peer has been copied
 });
 
 Deno.test(
-  "A clone that has run beside its cluster loses no write of either",
+  "A clone that has run beside its cluster loses no write of either, if no starts are echoed",
   { ignore: !isLongRun },
   withShare(2, async (share) => {
     for (const isRestarted of share.of([false, true])) {
@@ -178,6 +178,10 @@ Deno.test(
       await a.stop();
       if (isRestarted) await twin.stop().then(() => twin.start());
       all.sites.set("a", twin);
+      all.onTheWay = ({ bytes }) => {
+        const { head, ...body } = decodeMessage(bytes);
+        return encodeMessage({ ...body, head: head && { ...head, starts: undefined } });
+      };
       all.heal();
       await all.until(
         "it stops",
