@@ -30,10 +30,10 @@
  *   concerns only writes from 2 s before the first start that followed the last page.
  * - A clone, or a rolled-back cluster whose clock is behind the lost commits, can lose the writes
  *   that it commits within 10 s of its last page, if it starts again or changes its leader. They pass
- *   for shared history unless the echo shows its first start. It does not if the peer has no page of
- *   the lost history with `starts`, if the copied folders hold a start that followed their last page,
- *   or if the start was not noted: the clock was at most 2 s behind the last page, or was corrected
- *   before the links ran.
+ *   for shared history unless an echo shows its first start. None does if no peer that speaks before
+ *   the resume has a page of the lost history with `starts`, if the copied folders hold a start that
+ *   followed their last page, or if the start was not noted: the clock was at most 2 s behind the last
+ *   page, or was corrected before the links ran.
  * - A start in the copied folders passes for a later one once the lost history has noted 8 more.
  *   Writes between that start and the copy then get two IDs.
  *
@@ -197,7 +197,8 @@ export class Setbacks {
   async test(link: Definition, head: Head): Promise<void> {
     const { states } = this.#config;
     const { identity } = link;
-    if (this.isSetBack || this.isRecovered || identity !== states.identity) return;
+    if (this.isRecovered || identity !== states.identity) return;
+    if (this.isSetBack) return await this.#lowerSetBack(head);
     await this.#testUnconfirmed(head);
     const known = head.known.get(identity) ?? 0;
     const position = head.to.identity === identity ? head.position : 0;
@@ -297,6 +298,22 @@ export class Setbacks {
     // A page from before the start could not name it.
     const isLater = to.identity === start.identity && position > start.givenAt;
     return isLater && starts?.includes(start.at) === false ? Math.min(last, start.after) : last;
+  }
+
+  /** Applies the echo of a later head. The first one may have come from a peer that had the lost commits relayed. */
+  async #lowerSetBack(head: Head): Promise<void> {
+    const { states } = this.#config;
+    const lowered = (): Book["setBack"] => {
+      const { setBack } = states.book;
+      if (setBack === undefined || !this.isSetBack) return undefined;
+      const after = this.#beforeOwnStart(setBack.after, head);
+      return after < setBack.after ? { ...setBack, after } : undefined;
+    };
+    if (lowered() === undefined) return;
+    await states.change(async () => {
+      const setBack = lowered();
+      if (setBack !== undefined) await states.commit({ book: { ...states.book, setBack } });
+    });
   }
 
   /** Returns the commit that was noted at the start, if the cluster was stopped at a version. That needs no log. */

@@ -44,6 +44,7 @@ export const exchangeBugs: readonly PlantedBug[] = [
   bug("a clone claims what its twin wrote", "setbacks", ["missing < this.#beganMicros &&", ""]),
   bug("a clone that was cut off does", "setbacks", ["last - givenAt < ungivenMicrosMax", "true"]),
   bug("a second start hides the first", "setbacks", ["isLater && starts", "false && starts"]),
+  bug("only the first echo counts", "setbacks", ["after < setBack.after ?", "false ?"]),
   bug("no start is shared", "setbacks", ["starts?.includes(start.at) === false", "true"]),
   bug("a check spares what a taker wrote", "comparison", [
     'link.direction === "in"',

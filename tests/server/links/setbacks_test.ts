@@ -329,14 +329,14 @@ Deno.test("A second start without the log keeps the writes made while the clock 
   }
 });
 
-/** Lets a learn of its rollback from b, resumes the link, and compares the keys and conflicts of both. */
+/** Lets a learn of its rollback from b, resumes the link, and compares the keys and conflicts of all. */
 async function resumeAndExpect(all: LinkedClusters, texts: Record<string, string>): Promise<void> {
-  const [a, b] = [all.site("a"), all.site("b")];
+  const a = all.site("a");
   all.heal();
   await all.until("it stops", async () => (await a.view("b"))?.reason === "peer_rolled_back");
   await a.links.order("b", "resume", a.soon);
   await all.settled();
-  for (const site of [a, b]) {
+  for (const site of all.sites.values()) {
     deepEqual(await site.texts(), texts);
     equal((await site.links.list(site.soon)).links[0].conflictCount, 0);
   }
@@ -370,6 +370,45 @@ for (const behindMs of [0, 4_500, 60_000]) {
     a.aheadMs = 0;
     await all.clock.sleep(3_000);
     await a.start();
+    await resumeAndExpect(all, { lost: "x", new: "x", replaced: "y" });
+  });
+}
+
+for (const [first, second] of ["bc", "cb"]) {
+  Deno.test(`The echo of b keeps the writes of a slow clock if ${first} reports the rollback`, {
+    ignore: !isLongRun,
+  }, async () => {
+    await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
+    const [a, , c] = all.sites.values();
+    for (const [from, to] of ["ab", "bc", "ac"]) await all.link(from, to);
+    await a.put("replaced", "x");
+    await all.settled();
+    const setBack = await copyUnknownToC(all);
+    all.heal();
+    all.cut("a", "c");
+    await a.put("lost", "x");
+    await all.until("b has relayed it", async () => "lost" in await c.texts());
+    await setBack();
+    all.cut("a", "b");
+    await all.clock.sleep(3_000);
+    a.aheadMs = -60_000;
+    await a.start();
+    await a.put("new", "x");
+    await a.put("replaced", "y");
+    await a.stop();
+    deepEqual(all.faults.splice(0).map((one) => (one as { event: string }).event), ["clock_wrong"]);
+    a.aheadMs = 0;
+    await all.clock.sleep(3_000);
+    all.heal();
+    all.cut("a", second);
+    await a.start();
+    for (const site of [all.site(first), all.site(second)]) {
+      await all.until(
+        "it stops",
+        async () => (await site.view("a"))?.reason === "peer_rolled_back",
+      );
+      all.heal();
+    }
     await resumeAndExpect(all, { lost: "x", new: "x", replaced: "y" });
   });
 }
