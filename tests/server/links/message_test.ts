@@ -41,3 +41,18 @@ Deno.test("The words of a peer come without control characters", () => {
   const bytes = encodeMessage({ refusal: { reason: "none", detail: "a\n\x1b\x9bb" } });
   equal(decodeMessage(bytes).refusal?.detail, "a b");
 });
+
+Deno.test("decodeMessage() takes a page with no starts or up to 8 versions, and no others", () => {
+  const page = { from: { position: 1 }, version: 2, knowledge: [], hasMore: false };
+  const read = (starts: unknown) =>
+    decodeMessage(
+      encodeMessage({
+        refusal: { reason: "none", detail: "" },
+        page: { ...page, starts: starts as number[] },
+      }),
+    ).page?.starts;
+  for (const starts of [undefined, [], Array(8).fill(2 ** 52)]) deepEqual(read(starts), starts);
+  for (const starts of [null, 1, Array(9).fill(1), [-1], [0.5], ["1"], [2 ** 53]]) {
+    throws(() => read(starts), { code: "invalid" });
+  }
+});
