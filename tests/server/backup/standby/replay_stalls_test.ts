@@ -55,6 +55,8 @@ Deno.test("a standby names a fault of its archive within ten seconds, and forget
     await rig.run(10_000);
     match((await rig.view())?.waiting ?? "", faultPatterns[fault]);
     rig.fault = () => undefined;
+    // While the log does not grow, an idle standby looks for timelines only every 75 s.
+    if (fault === "new timeline") await rig.pairs.log(2);
     await rig.run(fault === "corrupt" ? 32_000 : 20_000);
     deepEqual([(await rig.view())?.waiting, rig.position], [undefined, rig.pairs.position]);
   }

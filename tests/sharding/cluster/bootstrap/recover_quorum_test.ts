@@ -1,4 +1,4 @@
-import { deepEqual, equal, notEqual, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, notEqual, ok, rejects } from "node:assert/strict";
 import {
   recoverQuorum,
   type RecoverReport,
@@ -197,19 +197,26 @@ Deno.test("Members that were given up found no second cluster, though they claim
   const world = simWorld();
   const { scheduler } = world;
   const recovered = await scheduler.until(SimMember.open(world, "b", disk.image));
-  const founders = foundersOf(["a", "b", "c"]);
-  const others = await scheduler.until(Promise.all(["a", "c"].map((name) => {
-    const image = claimingAgain(images.get(name) ?? new DiskImage());
-    return SimMember.open(world, name, image, { founders });
-  })));
+  // Until it has stored its new members table, the node still knows the old names, and lets them join.
   await scheduler.run(10_000);
-  for (const member of [recovered, ...others]) equal(await member.text("k"), "v", member.name);
-  deepEqual((await recovered.states()).map((state) => state.slice(2)).sort(), [
-    "a voter",
-    "b voter",
-    "c voter",
-  ]);
-  for (const { node } of [recovered, ...others]) await scheduler.until(node.close());
+  const founders = foundersOf(["a", "b", "c"]);
+  const events: string[] = [];
+  let openedCount = 0;
+  for (const name of ["a", "c"]) {
+    const image = claimingAgain(images.get(name) ?? new DiskImage());
+    const logger: typeof silentLogger = {
+      ...silentLogger,
+      log: (_level, event, fields) => void events.push(`${name} ${event} ${fields?.missing}`),
+    };
+    SimMember.open(world, name, image, { founders, logger }).then(() => openedCount++);
+  }
+  await scheduler.run(60_000);
+  equal(openedCount, 0);
+  for (const event of events) match(event, /^[ac] waiting_for_founders .*use --join/);
+  equal(new Set(events.map(([name]) => name)).size, 2);
+  equal(await recovered.text("k"), "v");
+  deepEqual(await recovered.states(), ["2 b voter"]);
+  await scheduler.until(recovered.node.close());
 });
 
 Deno.test("recoverQuorum() refuses a folder that is in use, empty, or holds no data", async () => {
