@@ -31,36 +31,23 @@ interface TenantLoad {
   readonly operation: keyof typeof operations;
   /** Each request is of a random one. */
   readonly tenants: readonly Tenant[];
-  readonly sockets: readonly Deno.Conn[];
+  /** The server's CA. */
+  readonly ca: string;
   readonly durationMs: number;
-}
-
-/** What a load has done and cost. */
-export interface LoadResult {
-  readonly count: number;
-  readonly seconds: number;
-  /** Of all nodes. */
-  readonly cpuSeconds: number;
 }
 
 const connectionCount = 32;
 
-/** Opens the connections of a load to the leader, and adds them to a stack. */
-export function connectTo(
-  { port }: TenantCluster,
-  { ca, stack }: { readonly ca: string; readonly stack: DisposableStack },
-): Promise<Deno.Conn[]> {
-  return Array.fromAsync(
-    { length: connectionCount },
-    async () => stack.use(await connect({ port, ca }, "http/1.1")),
-  );
-}
-
-/** Keeps one request in flight on each connection. @throws if a request fails. */
+/** Returns the requests per second, and per CPU-second of all nodes. @throws if a request fails. */
 export async function runTenantLoad(
   cluster: TenantCluster,
-  { operation, tenants, sockets, durationMs }: TenantLoad,
-): Promise<LoadResult> {
+  { operation, tenants, ca, durationMs }: TenantLoad,
+): Promise<{ readonly perSecond: number; readonly perCpuSecond: number }> {
+  using stack = new DisposableStack();
+  const sockets = await Array.fromAsync(
+    { length: connectionCount },
+    async () => stack.use(await connect({ port: cluster.port, ca }, "http/1.1")),
+  );
   const [startMs, cpuBefore] = [performance.now(), cluster.cpuSeconds()];
   let count = 0;
   await Promise.all(sockets.map(async (socket) => {
@@ -85,8 +72,7 @@ export async function runTenantLoad(
     }
   }));
   return {
-    count,
-    seconds: (performance.now() - startMs) / 1_000,
-    cpuSeconds: cluster.cpuSeconds() - cpuBefore,
+    perSecond: count / (performance.now() - startMs) * 1_000,
+    perCpuSecond: count / (cluster.cpuSeconds() - cpuBefore),
   };
 }

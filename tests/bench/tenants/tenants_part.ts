@@ -12,7 +12,7 @@ import { createCredentials } from "../credentials.ts";
 import { type RunSettings, type Samples, tenTenants } from "../samples.ts";
 import { figure, median, medianRatio } from "../statistics.ts";
 import { TenantCluster } from "./tenant_cluster.ts";
-import { connectTo, type LoadResult, operations, runTenantLoad } from "./tenant_load.ts";
+import { operations, runTenantLoad } from "./tenant_load.ts";
 
 interface Run {
   readonly settings: RunSettings;
@@ -23,8 +23,6 @@ interface Run {
 
 const fewCount = 10;
 const additionCount = 100;
-/** The clusters take this many turns in a round, because a shared machine changes its speed within a second. */
-const sliceCount = 4;
 const reports = ["/v1/status", "/v1/overview", "/metrics", "/v1/top", "/v1/admin/quotas"];
 
 export async function runTenantsPart(settings: RunSettings, samples: Samples): Promise<void> {
@@ -112,29 +110,15 @@ async function measureRate(
   },
 ): Promise<void> {
   const name = `${operation} of ${isSpread ? "all tenants" : "one tenant"}${state}`;
-  using stack = new DisposableStack();
-  const sockets: Record<string, Deno.Conn[]> = {};
-  for (const [system, cluster] of clustersOf(0)) {
-    sockets[system] = await connectTo(cluster, { ca, stack });
-  }
-  const durationMs = settings.loadMs / 6 / sliceCount;
   // The rounds up to 0 warm up.
   for (let round = -1; round <= 4 * settings.repetitionCount; round++) {
-    const results: Record<string, LoadResult[]> = {};
-    for (let slice = 0; slice < sliceCount; slice++) {
-      for (const [system, cluster] of clustersOf(round + slice)) {
-        const tenants = isSpread ? cluster.tenants : [cluster.tenants[5]];
-        const load = { operation, tenants, sockets: sockets[system], durationMs };
-        (results[system] ??= []).push(await runTenantLoad(cluster, load));
-      }
-    }
-    if (round <= 0) continue;
-    for (const [system, slices] of Object.entries(results)) {
-      const sum = (field: keyof LoadResult): number =>
-        slices.reduce((total, one) => total + one[field], 0);
-      const perSecond = sum("count") / sum("seconds");
+    for (const [system, cluster] of clustersOf(round)) {
+      const tenants = isSpread ? cluster.tenants : [cluster.tenants[5]];
+      const load = { operation, tenants, ca, durationMs: settings.loadMs / 6 };
+      const { perSecond, perCpuSecond } = await runTenantLoad(cluster, load);
+      if (round <= 0) continue;
       add(system, `${name}: rate`, perSecond, "1/s");
-      add(system, `${name}: per CPU-second of the server`, sum("count") / sum("cpuSeconds"), "1/s");
+      add(system, `${name}: per CPU-second of the server`, perCpuSecond, "1/s");
       settings.onStep(`${round}: ${name}, ${system}: ${figure(perSecond)}/s`);
     }
   }
