@@ -175,7 +175,9 @@ async function startApplication(
   { name, system, port: serverPort, secret, specifier }: Contender,
   { runtime, folder, credentials: { ca } }: Setup & { runtime: string },
 ): Promise<Application> {
-  const flags = basename(runtime) === "deno" ? ["run", "-A", "--no-config"] : [];
+  const flags = basename(runtime) === "deno"
+    ? ["run", "-A", "--no-config", "--node-modules-dir=manual"]
+    : [];
   const args = [...flags, `${folder}/ankylo/${program}.js`, system, `${serverPort}`, specifier];
   args.push(userName, secret);
   const env = { ...Deno.env.toObject(), NODE_EXTRA_CA_CERTS: ca, DENO_CERT: ca };
