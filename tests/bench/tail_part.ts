@@ -50,7 +50,7 @@ const preparation = { preloadCount: 80_000, warmUpMs: 10_000 };
 
 type Layout = typeof layouts[number];
 
-/** Runs the part. A case that allows a verdict writes its plot to `docs/`. */
+/** Runs the part. A case that allows a verdict writes its plot to `.tmp/results/`. */
 export async function runTailPart(
   settings: RunSettings,
   samples: Samples,
@@ -67,7 +67,9 @@ export async function runTailPart(
     }
     addTailSamples(samples, name, runs);
     if (reasonUndecided(runs) !== undefined) continue;
-    Deno.writeTextFileSync(new URL(`../../docs/${plot}`, import.meta.url), tailPlot(layout, runs));
+    const results = new URL("../../.tmp/results/", import.meta.url);
+    Deno.mkdirSync(results, { recursive: true });
+    Deno.writeTextFileSync(new URL(plot, results), tailPlot(layout, runs));
   }
 }
 
