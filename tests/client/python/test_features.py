@@ -217,6 +217,17 @@ class RawRequests(NodeTest):
         )
         self.assertEqual((db.get(self.key), list(losses)), ("a", []))
 
+    def test_a_sign_up_gets_a_valid_token_after_a_lost_response(self):
+        def issue(db, name, **right):
+            body = {"name": name, "rights": [right]}
+            return db.request("POST", "/v1/admin/tokens", body=body)["token"]
+
+        tenant, losses = f"{self.key}/acme/", iter([True])
+        token = issue(self.db, "python-sign-up", can="create", prefix=f"{self.key}/")
+        service = self.connect(token=token, transport=LossyTransport(lambda _: next(losses, False)))
+        db = self.connect(token=issue(service, "python-acme", can="admin", prefix=tenant))
+        self.assertEqual((db.add(f"{tenant}n"), list(losses)), (1, []))
+
     def test_malformed_requests_are_rejected(self):
         for path in ("v1/kv", "/v1/kv/a b", "/v1/kv/a\r\n", "/v1/kv#", "/v1/watch", "/v1/nothing"):
             self.assertRaises(InvalidError, self.db.request, "GET", path)
