@@ -184,8 +184,9 @@ def check(prefix, kind):
     except ankylo.InvalidError:
         assert not required, (kind, field)
         return
-    # Strings that all look like numbers cannot be told from Decimals.
-    if kind is str and re.fullmatch(r"-?\d+(\.\d+)?", max(values.values())):
+    # Strings that look like numbers, but for one, cannot be told from Decimals.
+    numerals = [one for one in values.values() if re.fullmatch(r"-?\d+(\.\d+)?", str(one))]
+    if kind is str and numerals and len({*values.values()} - {*numerals}) <= 1:
         required = ""
     for name, call, expected in calls(prefix, field, values):
         try:

@@ -8,9 +8,11 @@ from enum import Enum
 from ipaddress import ip_address
 from pathlib import Path
 
+import httpx
+
 import ankylo
 from ankylo import InvalidError
-from node import FULL_PYTHON, IS_SWEEP, NodeTest, output_of
+from node import FULL_PYTHON, IS_SWEEP, LossyTransport, NodeTest, output_of
 
 
 class Comparisons(NodeTest):
@@ -39,7 +41,6 @@ class Comparisons(NodeTest):
                 lambda db: db.transaction(lambda tx: tx.list(self.prefix, order="n")),
                 lambda db: db.totals(self.prefix, sum="n"),
                 lambda db: db.totals(self.prefix, min="n"),
-                lambda db: db.group(self.prefix, "n"),
                 lambda db: db.group(self.prefix, "rank", avg="n"),
                 lambda db, key=key: db.atomic().check_value(key, [("n", ">", 0)]).commit(),
                 lambda db, key=key: db.atomic().check_value(key, [("n", "!=", 100)]).commit(),
@@ -48,6 +49,95 @@ class Comparisons(NodeTest):
                     InvalidError, "Cannot compare '[nm]', which holds text"
                 ):
                     call(self.connect(encode=ankylo.to_json))
+
+    def store(self, values):
+        """Replace the test's entries with one for each value, and return a client with `encode`."""
+        db = self.connect(encode=ankylo.to_json)
+        db.delete_all(self.prefix)
+        db.set_many({f"{self.prefix}{at:03}": {"n": one} for at, one in enumerate(values)})
+        return db
+
+    def test_a_placeholder_hides_no_decimals(self):
+        for count in (1, 50):
+            for placeholder in ("n/a", ""):
+                db = self.store([5, Decimal("9.90"), Decimal(100), *[placeholder] * count])
+                self.assertRaises(InvalidError, db.totals, self.prefix, sum="n")
+                self.assertRaises(InvalidError, db.count, self.prefix, where=[("n", ">", 6)])
+                self.assertRaises(InvalidError, db.page, self.prefix, order="n")
+                db = self.store([5, 7, *[placeholder] * count])
+                self.assertEqual(db.totals(self.prefix, sum="n", min="n").sum["n"], 12)
+        check = self.store([[Decimal(7), "n/a"]]).atomic()
+        check.check_value(f"{self.prefix}000", [("n", "!=", 7)])
+        self.assertRaises(InvalidError, check.commit)
+
+    def test_newer_times_hide_no_older_format(self):
+        noon = datetime(2030, 1, 2, 12, tzinfo=timezone.utc)
+        for count in (1, 50):
+            newer = [noon + timedelta(hours=one) for one in range(count)]
+            for old in ("2030-01-02T12:00:00Z", "2030-01-02T11:00:00-05:00", "2030-01-01T00:00:00"):
+                db = self.store([old, *newer, noon + timedelta(9)])
+                self.assertRaises(InvalidError, db.count, self.prefix, where=[("n", "=", noon)])
+                self.assertRaises(InvalidError, db.page, self.prefix, order="n")
+        db = self.store(["2030-01-01T00:00:00Z", noon])
+        self.assertEqual(len(db.page(self.prefix, order="n").entries), 2)
+
+    def test_groups_fail_only_if_they_split_a_value(self):
+        noon = datetime(2030, 1, 2, 12, tzinfo=timezone.utc)
+        for values in (["9.9", "9.90", "n/a", "none"], [9, "9"], [noon, "2030-01-02T12:00:00Z"]):
+            for by in ("n", ["n", "absent"]):
+                self.assertRaises(InvalidError, self.store(values).group, self.prefix, by)
+        for values in (["9", "10", "09"], ["10.0.0.9", "10.0.0.10"], [1, True, None, "9.90"]):
+            self.assertEqual(len(self.store(values).group(self.prefix, "n")), len(values))
+
+    def test_an_enum_of_decimals_is_stored_and_compared_as_its_value(self):
+        for mixin in ({}, {"type": Decimal}):
+            rates = Enum("Rate", {"LOW": Decimal("9.5"), "HIGH": Decimal(20)}, **mixin)
+            db = self.store(rates)
+            self.assertEqual(db.get(f"{self.prefix}000"), {"n": "9.5"})
+            self.assertRaises(InvalidError, db.count, self.prefix, where=[("n", ">", rates.LOW)])
+
+    def test_a_root_model_is_compared_as_its_value(self):
+        program = """
+            import decimal, ankylo, pydantic
+
+            price = pydantic.RootModel[decimal.Decimal]("9.9")
+            try:
+                connect(encode=ankylo.to_json).count("root model/", where=[("n", "=", price)])
+            except ankylo.InvalidError:
+                print("refused")
+        """
+        self.assertEqual(output_of(program, python=FULL_PYTHON), "refused")
+
+    def test_a_query_with_the_most_conditions_is_checked(self):
+        where = [("absent", "!=", str(one)) for one in range(16)]
+        self.assertEqual(self.store([1, 2]).totals(self.prefix, where=where, sum="n").sum["n"], 3)
+        db = self.store([1, Decimal(2)])
+        self.assertRaises(InvalidError, db.totals, self.prefix, where=where, sum="n")
+
+    def test_a_check_that_is_too_large_gets_a_warning(self):
+        class Small(LossyTransport):
+            def handle_request(self, request):
+                if "select" not in request.url.params:
+                    return super().handle_request(request)
+                return httpx.Response(400, json={"code": "query_too_large"})
+
+        self.fill(3)
+        db = self.connect(encode=ankylo.to_json, transport=Small(lambda _: False))
+        with self.assertLogs("ankylo") as logs:
+            self.assertEqual(db.count(self.prefix, where=[("n", ">", 0)]), 2)
+        self.assertIn("unchecked_field", logs.output[0])
+
+    def test_a_limited_token_pages_through_long_titles_of_an_earlier_version(self):
+        body = {"name": "python-titles", "rights": [{"can": "read", "prefix": self.prefix}]}
+        token = self.db.request("POST", "/v1/admin/tokens", body=body)["token"]
+        rows = {f"{self.prefix}{one}": {"title": one * 300, "n": 1} for one in "abc"}
+        query = {"where": [("n", ">", 0)], "order": "title", "at": self.db.set_many(rows)}
+        self.store([Decimal("9.90")])
+        db = self.connect(token=token, encode=ankylo.to_json)
+        first = db.page(self.prefix, **query, limit=2)
+        for rest in ({"cursor": first.cursor}, {"after": first.after}):
+            entries = first.entries + db.page(self.prefix, **query, **rest).entries
+            self.assertEqual([one.key for one in entries], list(rows))
 
     def test_a_list_fails_at_a_decimal_on_a_later_page(self):
         keys, db = self.fill(250), self.connect(encode=ankylo.to_json)
@@ -109,17 +199,22 @@ class Comparisons(NodeTest):
         program = """
             import datetime as dt, typing, ankylo, pydantic
 
-            class Slot(pydantic.BaseModel, frozen=True):
+            class Slot(pydantic.BaseModel, frozen=True, extra="allow"):
                 at: dt.datetime
 
-            db, slot = connect(encode=ankylo.to_json), Slot(at="2030-01-02T01:00+01:00")
+                @pydantic.computed_field
+                def end(self) -> dt.datetime:
+                    return self.at
+
+            at = dt.datetime.fromisoformat("2030-01-02T01:00+01:00")
+            db, slot = connect(encode=ankylo.to_json), Slot(at=at, extra=at)
             db.set("set of models", pydantic.RootModel[set[Slot]]({slot}))
             try:
                 db.set("set of models", pydantic.RootModel[typing.Iterable[int]]([1]))
             except ankylo.InvalidError:
                 print(db.get("set of models"))
         """
-        expected = [{"at": "2030-01-02T00:00:00.000000+00:00"}]
+        expected = [dict.fromkeys(["at", "extra", "end"], "2030-01-02T00:00:00.000000+00:00")]
         self.assertEqual(output_of(program, python=FULL_PYTHON), str(expected))
 
     def test_the_text_of_a_programs_own_function_is_checked_too(self):

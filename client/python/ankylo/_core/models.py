@@ -67,9 +67,12 @@ def _taken_apart(source: Any) -> Any:
 
 def _members_of(source: Any) -> Mapping[str, object] | None:
     """Return the parts of an object by their names in its dump."""
-    if fields := getattr(type(source), "model_fields", None):
+    if (fields := getattr(type(source), "model_fields", None)) is not None:
         names = {one.serialization_alias or name: name for name, one in fields.items()}
-        return {alias: vars(source).get(name) for alias, name in names.items()}
+        members = {alias: vars(source).get(name) for alias, name in names.items()}
+        for name, one in type(source).model_computed_fields.items():
+            members[one.alias or name] = getattr(source, name)
+        return {**members, **(source.model_extra or {})}
     if dataclasses.is_dataclass(source):
         return {one.name: getattr(source, one.name) for one in dataclasses.fields(source)}
     return source if isinstance(source, Mapping) else None

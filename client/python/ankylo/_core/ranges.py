@@ -99,8 +99,8 @@ class Query:
             start = None if self.after is None else codec.position(self.after)
             ends = (start, page.after if page and last else None)
             for sign, position in zip(signs, ends, strict=True):
-                # The server has accepted the position, so it is a JSON array.
-                if position and (value := json.loads(position)[0]) is not None:
+                # An accepted position is a JSON array, in which a long string is an object.
+                if position and isinstance(value := json.loads(position)[0], str | int | float):
                     extent.append((first, sign, value))
         elif last and is_utf8(last):
             bounds |= {"start": last} if self.reverse else {"end": last + "\0"}

@@ -1,36 +1,40 @@
 """Refuses to compare a field whose text may stand for a type with another order.
 
 Stored JSON names no types, so the server cannot tell `Decimal("9.90")` from the string "9.90". A
-client with `encode` therefore reads the greatest text of each field that a call compares, and
-judges by its form. Text sorts after numbers, and letters after digits, so that one value shows both
-a Decimal among integers, and that a field of titles is text although one of them is "1984".
+client with `encode` therefore reads the greatest and least texts of each field that a call
+compares, and judges by their form. Those ends show Decimals beside "n/a", the format of the oldest
+and newest times, and that a field of titles is text although one of them is "1984".
 """
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, time
+from decimal import Decimal
 from ipaddress import ip_interface
-from itertools import chain
+from itertools import chain, pairwise
 from numbers import Number
 from typing import Any, Literal
 
 from .call import Limits, Request, send
 from .connection import Connection
 from .errors import InvalidError
+from .failures import has_code
 from .values import Codec, Condition
 from .wire import Json, path_of, time_of
 
 Use = Literal["order", "number", "time"]
-"""A sort, group or extreme; a sum or a condition with a number; a condition with a datetime."""
+"""A sort or extreme; a sum or a condition with a number; a condition with a datetime."""
 
+_SAMPLE_COUNT = 20
 _NUMBER = re.compile(r"-?([0-9]+([./][0-9]+)?(E[+-][0-9]+)?|Infinity|NaN)")
 _DURATION = re.compile(r"-?P(?=.*[0-9])([0-9]+Y)?([0-9]+D)?(T([0-9.]+[HMS])+)?")
 _CLOCK = r"\d\d:\d\d:\d\d(\.\d+)?"
 _OFFSET = r"[+-]\d\d:\d\d(:\d\d)?"
 _DATETIME = re.compile(rf"\d{{4}}-\d\d-\d\d[T ]{_CLOCK}(Z|{_OFFSET})?")
 _LOCAL_TIME = re.compile(rf"{_CLOCK}(Z|{_OFFSET})|[\d-]{{10}}[T ]{_CLOCK}(?!\+00:00$){_OFFSET}")
+_OTHER_FORMAT = "a datetime has another format or time zone. Write the values again"
 # A key's segments and the results of nocase() are always text.
 _TEXT_ONLY = ("/", "nocase(")
 
@@ -56,35 +60,61 @@ class Selection:
             # A field that has passed has no text that its conditions could hide.
             unchecked = {name for _, name in pending}
             where = [_widened(one, field, unchecked, codec) for one in self.where]
-            query = {"order": f"-{field}", "select": field, "limit": 1}
-            found = await self._read([*where, (field, ">=", "")], "entries", query)
-            text = max(_texts_in([entry.get("value") for entry in found]), default="")
-            reason = _time_loss(text, codec) if use == "time" else _order_loss(text)
-            may_be_code = use == "order" and text.isdigit()
-            if not reason or (may_be_code and await self._is_code(field, where)):
-                continue
-            raise InvalidError(
-                f"Cannot compare {field!r}, which holds text such as {text!r}: {reason}. To "
-                "compare it as text, use a str operand, nocase(), or a client without encode"
-            )
+            texts, has_more = await self._sample(field, where, order=f"-{field}")
+            if has_more and not (use == "order" and len(_words_in(texts)) > 1):
+                texts |= (await self._sample(field, where, order=field))[0]
+            for text, reason in _losses(use, texts, codec):
+                if use == "order" and text.isdigit() and await self._is_code(field, where):
+                    break
+                raise InvalidError(
+                    f"Cannot compare {field!r}, which holds text such as {text!r}: {reason}. To "
+                    "compare it as text, use a str operand, nocase(), or a client without encode"
+                )
+
+    async def _sample(
+        self, field: str, where: list[Condition], *, order: str
+    ) -> tuple[set[str], bool]:
+        """Return a field's first texts in an order, and whether there may be more."""
+        query = {"order": order, "select": field, "limit": _SAMPLE_COUNT}
+        try:
+            found = await self._read([*where, *self.extent, (field, ">=", "")], "entries", query)
+        except InvalidError as error:
+            if (where or self.extent) and not has_code(error, "query_too_large"):
+                # With the further conditions, the query has more than a server accepts.
+                whole = Selection(self.connection, self.bounds, (), self.limits)
+                return await whole._sample(field, [], order=order)
+            self.connection.warn(f"unchecked_field: Cannot check the text of {field!r}: {error}")
+            return set(), False
+        return set(_texts_in([one.get("value") for one in found])), len(found) == _SAMPLE_COUNT
 
     async def _is_code(self, field: str, where: list[Condition]) -> bool:
         """Return whether digits sort alike as text and as numbers, as postal codes do."""
-        groups = await self._read([*where, (field, "is not", None)], "groups", {"group": field})
-        values = [one["value"] for one in groups]
+        try:
+            present = [*where, *self.extent, (field, "is not", None)]
+            values = [one["value"] for one in await self._read(present, "groups", {"group": field})]
+        except InvalidError:
+            return False
         if any(isinstance(one, str) and not _NUMBER.fullmatch(one) for one in values):
             return True
         are_digits = all(isinstance(one, str) and one.isdigit() for one in values)
         return are_digits and len(set(map(len, values))) == 1
 
     async def _read(self, where: list[Condition], part: str, query: Json) -> Any:
-        texts = list(dict.fromkeys(self.connection.codec.conditions([*where, *self.extent])))
+        texts = list(dict.fromkeys(self.connection.codec.conditions(where)))
         path = path_of("kv", **self.bounds, where=texts, **query)
-        # The further conditions may exceed a limit of queries.
-        with suppress(InvalidError):
-            request = Request("GET", path, part, hides_warnings=True)
-            return (await send(self.connection, request, self.limits))[part]
-        return []
+        request = Request("GET", path, part, hides_warnings=True)
+        return (await send(self.connection, request, self.limits))[part]
+
+
+def require_distinct(groups: Iterable[object]) -> None:
+    """Raise InvalidError if text has split equal values, such as 9.9 and 9.90, into two groups."""
+    seen: dict[object, object] = {}
+    for group in groups:
+        if (other := seen.setdefault(_meaning_of(group), group)) != group:
+            raise InvalidError(
+                f"Cannot group by {other!r} and {group!r}, which may be one value. Store integers "
+                "and times in UTC. To group the text, use a client without encode"
+            )
 
 
 def uses_of(where: Iterable[Condition], codec: Codec) -> Iterator[tuple[Use, str]]:
@@ -132,6 +162,45 @@ def _texts_in(value: object) -> Iterator[str]:
             yield from _texts_in(one)
 
 
+def _losses(use: Use, texts: set[str], codec: Codec) -> Iterator[tuple[str, str]]:
+    """Yield each text that does not allow a use, with the reason. Plain digits come last."""
+    ranked = sorted(texts, key=lambda one: (one.isdigit(), one))
+    if use == "order":
+        # One word may stand for a missing value. With more, the field is text.
+        if len(words := _words_in(texts)) > 1:
+            return
+        ranked = [one for one in ranked if not (words and one.isdigit())]
+    for text in ranked:
+        if reason := _time_loss(text, codec) if use == "time" else _order_loss(text):
+            yield text, reason
+    if use == "order":
+        times = [(one, at) for one in ranked if isinstance(at := _meaning_of(one), datetime)]
+        for (_, earlier), (text, later) in pairwise(times):
+            if bool(earlier.tzinfo) != bool(later.tzinfo) or earlier >= later:
+                yield text, _OTHER_FORMAT
+
+
+def _words_in(texts: set[str]) -> list[str]:
+    return [one for one in texts if not _order_loss(one) and not _DATETIME.fullmatch(one)]
+
+
+def _meaning_of(value: object) -> object:
+    """Return the number or time that stored JSON may stand for, or else a key for that JSON."""
+    if isinstance(value, list):
+        return tuple(map(_meaning_of, value))
+    if not isinstance(value, str):
+        return (repr(value),) if isinstance(value, bool | dict) else value
+    # Python writes no leading zeros in a number, and no nanoseconds in a time.
+    with suppress(ValueError, ArithmeticError):
+        if _NUMBER.fullmatch(value) and str(number := Decimal(value)) == value:
+            return number
+        if _DATETIME.fullmatch(value) and not re.search(r"\.\d{7}", value):
+            return time_of(value)
+        if _LOCAL_TIME.fullmatch(value):
+            return time.fromisoformat(value.replace("Z", "+00:00"))
+    return value
+
+
 def _order_loss(text: str) -> str | None:
     if _NUMBER.fullmatch(text):
         return "as text, 9.90 is above 100 and differs from 9.9. Store integers, such as cents"
@@ -152,7 +221,7 @@ def _time_loss(text: str, codec: Codec) -> str | None:
     if not _DATETIME.fullmatch(text):
         return None
     with suppress(ValueError, InvalidError):
-        time = time_of(text)
-        if time.tzinfo and not time.utcoffset() and codec.field([time])["value"] == [text]:
+        at = time_of(text)
+        if at.tzinfo and not at.utcoffset() and codec.field([at])["value"] == [text]:
             return None
-    return "a datetime has another format or time zone. Write the values again"
+    return _OTHER_FORMAT

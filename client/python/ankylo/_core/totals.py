@@ -7,7 +7,7 @@ from .call import Limits, Request, send
 from .connection import Connection
 from .errors import AnkyloError
 from .ranges import Query
-from .text_fields import Use
+from .text_fields import Use, require_distinct
 from .wire import Fields, Json, fields_text, path_of, split_fields
 
 
@@ -62,7 +62,9 @@ async def groups_of(
     groups = (await send(connection, Request("GET", path, "groups")))["groups"]
     # The server returns the value of a single field as it is.
     is_wrapped = not isinstance(by, str) and len(by) == 1
-    await query.require_types(_uses(totals | {"group": by}))
+    if connection.codec.encode:
+        require_distinct(one["value"] for one in groups)
+    await query.require_types(_uses(totals))
     return [_totals(one, [one["value"]] if is_wrapped else one["value"]) for one in groups]
 
 

@@ -46,6 +46,9 @@ class Entry:
 
 def to_json(value: Any) -> Any:
     """An `encode` function for times, decimals, UUIDs, enums, dataclasses and pydantic models."""
+    # An enum can also be a Decimal, whose str() is then its name.
+    if isinstance(value, Enum):
+        return value.value
     if isinstance(value, datetime):
         # With one zone and one length, the strings sort as the times do.
         uniform = value if value.utcoffset() is None else value.astimezone(timezone.utc)
@@ -54,8 +57,6 @@ def to_json(value: Any) -> Any:
         return value.isoformat()
     if isinstance(value, Decimal | UUID):
         return str(value)
-    if isinstance(value, Enum):
-        return value.value
     if not isinstance(value, type):
         if hasattr(value, "model_dump"):
             return fields_of(value)
@@ -134,6 +135,10 @@ class Codec:
         encoded = self._copy(value, [field])
         if not isinstance(encoded, str):
             return encoded
+        if is_ordered and isinstance(value, Enum):
+            value = value.value
+        elif getattr(value, "__pydantic_root_model__", False):
+            value = vars(value)["root"]
         if isinstance(value, datetime) and value.utcoffset() is None:
             reason = "it has no time zone. Add one"
         elif isinstance(value, time) and value.tzinfo:
