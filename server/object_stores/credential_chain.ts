@@ -26,6 +26,12 @@ const loadMsMax = 30_000;
 const unconfigured =
   /^(Unable to find environment|AWS_PROFILE is set|Skipping SSO|Web identity configuration not|Profile \S+ (could not be found|did not contain credential_process)|Could not load credentials from any)/;
 
+/** The refusal of Deno to start a program, which inherits the whole environment. Only one source does that. */
+const deniedProgram = /^Requires (env access,|run access)/;
+const programAdvice =
+  "credential_process needs --allow-env and --allow-run, which the systemd unit and the image " +
+  "do not grant: give them access keys or a role";
+
 /** Asks the chain once, without any cache. @throws {ArchiveError} `store_refused`. */
 export async function loadFromChain(region: string): Promise<ExpiringCredentials> {
   const { defaultProvider } = await loadSdk();
@@ -59,7 +65,8 @@ export async function loadFromChain(region: string): Promise<ExpiringCredentials
   } catch (error) {
     reasons.add((error instanceof Error ? error.message : String(error)).split("\n")[0]);
     const found = [...reasons].filter((reason) => !unconfigured.test(reason))
-      .map((reason) => reason.replace(/\.$/, "")).join("; ");
+      .map((reason) => deniedProgram.test(reason) ? programAdvice : reason.replace(/\.$/, ""))
+      .join("; ");
     const message = "Cannot get credentials for the bucket: AWS_ACCESS_KEY_ID is not set, and " +
       `the AWS credential chain has failed: ${found}`;
     throw new ArchiveError("store_refused", message, { cause: error });

@@ -121,6 +121,14 @@ for (const [name, given, message] of fewOf(1, failures)) {
   });
 }
 
+Deno.test("openStore() names credential_process if the process may not start programs", async () => {
+  const { output } = await writeTwice((_url, folder) => {
+    Deno.writeTextFileSync(`${folder}/config`, "[default]\ncredential_process=true");
+    return { AWS_CONFIG_FILE: `${folder}/config` };
+  });
+  match(output, /store_refused.*credential_process needs .*systemd unit/);
+});
+
 Deno.test("openStore() needs no permission of the credential chain with keys in the environment", async () => {
   const keys = { AWS_ACCESS_KEY_ID: "key0", AWS_SECRET_ACCESS_KEY: "s", AWS_SESSION_TOKEN: "t" };
   const { accepted, output } = await writeTwice(() => ({ ...keys, AWS_PROFILE: "other" }));
