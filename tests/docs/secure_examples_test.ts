@@ -109,7 +109,8 @@ const guides: Record<string, Example | string> = {
   "data-model.md": { run: (setup, code) => paste(setup, code(), "...account/b...") },
   "queries.md": {
     run(setup, code) {
-      const curl = 'curl --cacert "$ANKYLO_TLS_CA" --oauth2-bearer "$ANKYLO_TOKEN"';
+      const rules = Deno.readTextFileSync(`${root}docs/reference/http-clients.md`);
+      const curl = `curl ${/`(--cacert .*?)`/.exec(rules)?.[1]}`;
       const commands = code().replaceAll(localUrl, setup.urls[0]).replace("curl", curl);
       return paste(setup, commands, '...{"count":1,...');
     },
