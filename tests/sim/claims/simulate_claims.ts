@@ -98,6 +98,8 @@ async function play(stage: Stage, truth: SettingsTruth): Promise<void> {
   }
   if (plan.subject === "settings") await differInSetting(stage);
   await expectGreen(stage);
+  // Right after an episode, the archiver may be changing, and no window is listed.
+  await checkWindow(stage);
 }
 
 async function strikeFaults(stage: Stage): Promise<void> {
