@@ -707,8 +707,8 @@ export const knownFailures: readonly KnownFailure[] = [
     edits: {
       "tests/client/python_environment.ts": [["env: { PATH:", "env: { PYTHON: python, PATH:"]],
       "tests/client/python/environment.py": [
-        ['"httpx httpcore', '"httptools httpx httpcore'],
-        ['typing_extensions"', 'typing_extensions"  # noqa: E501'],
+        ['"httpx httpcore', '(\n    "httptools httpx httpcore'],
+        ['typing_extensions"', 'typing_extensions"\n)'],
       ],
       "tests/client/python/test_http1.py": [
         ["ResponseParser", "ResponseReader"],
