@@ -82,6 +82,26 @@ export function startOf(
   return { odd, from: parts.slice(0, orderedCount) };
 }
 
+/** Returns the spans that a walk from a place still has to read, in no order. */
+export function spansFrom({ head, spans, falling }: Path, from: readonly string[]): TreeRange[] {
+  const following = (before: string, place: number): TreeRange[] => {
+    const end = before + behindValue;
+    if (place >= from.length) return [{ start: before, end }];
+    const tie = before + from[place];
+    const later = falling[place] && from[place] !== noValue
+      ? [{ start: before, end: tie }, { start: before + noValue, end }]
+      : [{ start: tie + behindValue, end }];
+    return [...following(tie, place + 1), ...later];
+  };
+  return spans.flatMap((span): TreeRange[] => {
+    const sign = compareParts(falling, span.values, from);
+    if (sign !== 0) return sign < 0 ? [] : [span];
+    return following(head + span.values.join(""), span.values.length).map((one) =>
+      overlap(span, one)
+    );
+  }).filter(({ start, end }) => start < end);
+}
+
 /** The entries of a path. It begins with a pause. */
 export class PathCursor implements StoreCursor {
   isValid = false;

@@ -36,7 +36,7 @@ import { type ArraySource, withOwnArrays } from "./own_arrays.ts";
 import { keySpansOf } from "./key_spans.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
 import { indexOver, indexPath, isInOrder, type Path, type PathQuery, scanPath } from "./path.ts";
-import { mayHaveOdd, oddSpanOf, PathCursor, startOf } from "./path_cursor.ts";
+import { mayHaveOdd, oddSpanOf, PathCursor, spansFrom, startOf } from "./path_cursor.ts";
 import { stepCountMax } from "./run.ts";
 import { type CountedTree, type Counts, evenly, treeCounts } from "./span_counts.ts";
 import { groupOf, lacksOnlyKeyOrder, tieCountOf, tieScanLength } from "./ties.ts";
@@ -381,8 +381,19 @@ class Costing {
       const gap = far > near ? (placeOf(far) - place) / (far - near) : count / members.length;
       return Math.max(place - (near - wanted) * gap, Math.min(place, wanted * gap));
     };
-    return all.map((one) => this.#estimate(one, Math.min(one.count, walkedCount(one)), matchCount))
+    return all
+      .map((one) =>
+        this.#estimate(one, Math.min(this.#aheadCount(one), walkedCount(one)), matchCount)
+      )
       .sort((left, right) => this.#compare(left, right));
+  }
+
+  /** Estimates the entries of a path that follow the previous page. */
+  #aheadCount({ path, count }: Counted): number {
+    const { from } = startOf(path, [], { last: undefined, after: this.#request.after });
+    return from.length === 0
+      ? count
+      : Math.min(count, this.counts.entryCount(path, spansFrom(path, from)));
   }
 
   /** Orders estimates, the better one first. */

@@ -279,3 +279,23 @@ for (
     equal((await cluster.world.scheduler.until(asking)).body.count, 2);
   });
 }
+
+Deno.test("a sorted list with few matches reads only what follows its position", async () => {
+  await using cluster = await loneNode();
+  const { ask } = listsOf(cluster);
+  for (let start = 0; start < 3000; start += 300) await putAll(cluster, rows(300, start));
+  await putAll(cluster, [["c/missing", { m: 0, rare: 1 }]]);
+  await createIndexes(cluster, "c/", "n", "m,n");
+  for (
+    const query of [
+      'order=n&after=[-9,"c/10009"]',
+      'order=-n&after=[-2990,"c/12990"]',
+      'order=-n&after=[null,"c/"]',
+      'where=m=0&order=-n&after=[-2990,"c/12990"]',
+      'order=-m,n&after=[0,-9,"c/10009"]',
+    ]
+  ) {
+    const { examined, matched } = await ask(`explain&where=rare=1&${query}`);
+    deepEqual([matched, examined < 20], [1, true], `${query} examined ${examined}`);
+  }
+});
