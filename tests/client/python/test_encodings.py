@@ -8,11 +8,9 @@ from enum import Enum
 from ipaddress import ip_address
 from pathlib import Path
 
-import httpx
-
 import ankylo
 from ankylo import InvalidError
-from node import FULL_PYTHON, IS_SWEEP, LossyTransport, NodeTest, output_of
+from node import FULL_PYTHON, IS_SWEEP, NodeTest, output_of
 
 
 class Comparisons(NodeTest):
@@ -114,19 +112,6 @@ class Comparisons(NodeTest):
         db = self.store([1, Decimal(2)])
         self.assertRaises(InvalidError, db.totals, self.prefix, where=where, sum="n")
 
-    def test_a_check_that_is_too_large_gets_a_warning(self):
-        class Small(LossyTransport):
-            def handle_request(self, request):
-                if "select" not in request.url.params:
-                    return super().handle_request(request)
-                return httpx.Response(400, json={"code": "query_too_large"})
-
-        self.fill(3)
-        db = self.connect(encode=ankylo.to_json, transport=Small(lambda _: False))
-        with self.assertLogs("ankylo") as logs:
-            self.assertEqual(db.count(self.prefix, where=[("n", ">", 0)]), 2)
-        self.assertIn("unchecked_field", logs.output[0])
-
     def test_a_limited_token_pages_through_long_titles_of_an_earlier_version(self):
         body = {"name": "python-titles", "rights": [{"can": "read", "prefix": self.prefix}]}
         token = self.db.request("POST", "/v1/admin/tokens", body=body)["token"]
@@ -138,13 +123,6 @@ class Comparisons(NodeTest):
         for rest in ({"cursor": first.cursor}, {"after": first.after}):
             entries = first.entries + db.page(self.prefix, **query, **rest).entries
             self.assertEqual([one.key for one in entries], list(rows))
-
-    def test_a_list_fails_at_a_decimal_on_a_later_page(self):
-        keys, db = self.fill(250), self.connect(encode=ankylo.to_json)
-        db.set(keys[-1], {"n": Decimal(7)})
-        query = {"prefix": self.prefix, "where": [("n", ">=", 0)]}
-        self.assertEqual(len(list(db.list(**query, limit=200))), 200)
-        self.assertRaises(InvalidError, list, db.list(**query))
 
     def test_codes_titles_and_numbers_are_sorted_without_a_warning(self):
         rows = [("1010", "1984", 9), ("8010", "300", 10), ("9020", "Emma", 100)]

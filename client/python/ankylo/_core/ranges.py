@@ -3,7 +3,7 @@
 import json
 import math
 from collections.abc import AsyncGenerator, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from .call import Limits, Request, send
 from .connection import Connection
@@ -24,6 +24,7 @@ from .wire import (
 )
 
 _DELETE_COUNT_MAX = 10_000
+_PAGE_END_COUNT_MAX = 256
 
 
 @dataclass(frozen=True)
@@ -80,55 +81,67 @@ class Query:
         self,
         uses: Sequence[tuple[Use, str]] = (),
         limits: Limits | None = None,
-        page: Page | None = None,
+        span: tuple[str | None, str | None] = (None, None),
     ) -> None:
-        """Refuse a result that has compared the text of a type. Read no further than a page has."""
-        codec = self._connection.codec
+        """Refuse a result that has compared the text of a type.
+
+        `span` limits the check to a page. It has the ends of the previous page and of this one.
+        """
+        codec, (start, end) = self._connection.codec, span
         if not codec.encode:
             return
         bounds, where = self.bounds() | present(at=moment_text(self.at)), list(self.where)
         uses, names = [*uses_of(where, codec), *uses], split_fields(self.order or "")
-        last = page.entries[-1].key if page and page.cursor and page.entries else ""
-        extent: list[Condition] = []
-        leading: list[tuple[Use, str]] = []
-        if names:
-            first, *others = [name.removeprefix("-") for name in names]
-            leading = [one for one in uses if one[1] == first] + [("order", first)]
-            uses += [("order", one) for one in others]
-            signs = (">=", "<=") if names[0] == first else ("<=", ">=")
-            start = None if self.after is None else codec.position(self.after)
-            ends = (start, page.after if page and last else None)
-            for sign, position in zip(signs, ends, strict=True):
-                # An accepted position is a JSON array, in which a long string is an object.
-                if position and isinstance(value := json.loads(position)[0], str | int | float):
-                    extent.append((first, sign, value))
-        elif last and is_utf8(last):
-            bounds |= {"start": last} if self.reverse else {"end": last + "\0"}
-        await Selection(self._connection, bounds, where, limits, extent).require(uses)
-        # Text anywhere in the first field of the order could belong on this page.
-        await Selection(self._connection, bounds, where, limits).require(leading)
+        if not names:
+            if start and is_utf8(start):
+                bounds |= {"end" if self.reverse else "start": start}
+            if end and is_utf8(end):
+                bounds |= {"start": end} if self.reverse else {"end": end + "\0"}
+            await Selection(self._connection, bounds, where, limits).require(uses)
+            return
+        first, *others = [name.removeprefix("-") for name in names]
+        # A check includes the entries that tie with the page's last one in the first field.
+        last = _first_value(end)
+        if start and _first_value(start) in (None, last):
+            return
+        whole = Selection(self._connection, bounds, where, limits)
+        after = start or (None if self.after is None else codec.position(self.after))
+        extent = [] if last is None else [(first, "<=" if names[0] == first else ">=", last)]
+        await replace(whole, position={"order": self.order, "after": after}, extent=extent).require(
+            [*uses, *(("order", one) for one in others)]
+        )
+        if not start:
+            # Text anywhere in the first field could belong on this page. Unless the page ends on
+            # text, the check above has left those entries out.
+            hidden = [] if isinstance(last, str) else [name for _, name in uses]
+            leading = [one for one in uses if one[1] == first]
+            await whole.require([*leading, ("order", first)], hidden)
 
     async def page(self, cursor: str | None) -> Page:
         """A cursor may come from a user, so the server compares it with the range."""
         position = None if cursor is None else filled(cursor, "cursor")
         page = await self._read({**self.parameters(), "limit": self.limit, "cursor": position})
-        if not (cursor and page.cursor):
-            await self.require_types(page=page)
+        ends, end = self._connection.page_ends, _end_of(page)
+        # After another client's cursor, the check begins where the query does.
+        await self.require_types(span=(ends.pop(position, None), end))
+        if end and self._connection.codec.encode:
+            ends[page.cursor] = end
+            if len(ends) > _PAGE_END_COUNT_MAX:
+                ends.popitem(last=False)
         return page
 
     async def run(
         self, limits: Limits | None = None, codec: Codec | None = None
     ) -> AsyncGenerator[Entry, None]:
         left, query = math.inf if self.limit is None else self.limit, self.parameters()
-        size = 100
+        size, start = 100, None
         while left != 0:
             query["limit"] = min(left, size)
             # Without an index, every page of a sorted list reads all matches again.
             size = min(10 * size, 10_000 if self.order else 1000)
             page = await self._read(query, limits, codec)
-            # A check covers all pages so far, so one for each page would take quadratic time.
-            if "cursor" not in query or not page.cursor or len(page.entries) == left:
-                await self.require_types((), limits, page)
+            await self.require_types((), limits, (start, _end_of(page)))
+            start = _end_of(page)
             self.version = page.version
             for entry in page.entries:
                 yield entry
@@ -144,6 +157,17 @@ class Query:
         page, codec = await send(self._connection, request, limits), codec or self._connection.codec
         entries = [codec.entry(found) for found in page["entries"]]
         return Page(entries, page["cursor"], page["versionstamp"], page.get("after"))
+
+
+def _end_of(page: Page) -> str | None:
+    """Return the position or key of a page's last entry, or None if the range ends with it."""
+    return page.after or page.entries[-1].key if page.cursor and page.entries else None
+
+
+def _first_value(position: str | None) -> str | float | None:
+    # A position is a JSON array, in which a long string is an object.
+    value = json.loads(position)[0] if position else None
+    return value if isinstance(value, str | int | float) else None
 
 
 async def delete_range(connection: Connection, is_all: bool, **given: object) -> int:

@@ -1,15 +1,15 @@
 """Refuses to compare a field whose text may stand for a type with another order.
 
 Stored JSON names no types, so the server cannot tell `Decimal("9.90")` from the string "9.90". A
-client with `encode` therefore reads the greatest and least texts of each field that a call
-compares, and judges by their form. Those ends show Decimals beside "n/a", the format of the oldest
-and newest times, and that a field of titles is text although one of them is "1984".
+client with `encode` therefore reads texts of each field that a call compares, and judges by their
+form. If the field has one type, any text shows it. Further reads cover mixed fields: those that are
+used as numbers for every numeral, and the others for their least and greatest texts.
 """
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, time
 from decimal import Decimal
 from ipaddress import ip_interface
@@ -20,7 +20,6 @@ from typing import Any, Literal
 from .call import Limits, Request, send
 from .connection import Connection
 from .errors import InvalidError
-from .failures import has_code
 from .values import Codec, Condition
 from .wire import Json, path_of, time_of
 
@@ -28,6 +27,7 @@ Use = Literal["order", "number", "time"]
 """A sort or extreme; a sum or a condition with a number; a condition with a datetime."""
 
 _SAMPLE_COUNT = 20
+_NUMERAL_PAGE_COUNT = 1000
 _NUMBER = re.compile(r"-?([0-9]+([./][0-9]+)?(E[+-][0-9]+)?|Infinity|NaN)")
 _DURATION = re.compile(r"-?P(?=.*[0-9])([0-9]+Y)?([0-9]+D)?(T([0-9.]+[HMS])+)?")
 _CLOCK = r"\d\d:\d\d:\d\d(\.\d+)?"
@@ -48,62 +48,84 @@ class Selection:
     bounds: Json
     where: Sequence[Condition]
     limits: Limits | None = None
-    # Conditions that leave out what sorts before or after a page.
+    # The parameters `order` and `after` of a sorted page, and conditions that end it.
+    position: Json | None = None
     extent: Sequence[Condition] = ()
 
-    async def require(self, uses: Iterable[tuple[Use, str]]) -> None:
-        """Raise InvalidError if the text of a field does not allow its use."""
+    async def require(self, uses: Iterable[tuple[Use, str]], others: Iterable[str] = ()) -> None:
+        """Raise InvalidError if the text of a field does not allow its use.
+
+        `others` are further fields that may have text, which their conditions would hide.
+        """
         codec = self.connection.codec
         pending = [one for one in dict.fromkeys(uses) if not one[1].startswith(_TEXT_ONLY)]
         while pending and codec.encode:
             use, field = pending.pop(0)
             # A field that has passed has no text that its conditions could hide.
-            unchecked = {name for _, name in pending}
-            where = [_widened(one, field, unchecked, codec) for one in self.where]
-            texts, has_more = await self._sample(field, where, order=f"-{field}")
-            if has_more and not (use == "order" and len(_words_in(texts)) > 1):
-                texts |= (await self._sample(field, where, order=field))[0]
+            unchecked = {*others, *(name for _, name in pending)}
+            widened = [_widened(one, field, unchecked, codec) for one in self.where]
+            selection, texts = await replace(self, where=widened)._examined(use, field)
             for text, reason in _losses(use, texts, codec):
-                if use == "order" and text.isdigit() and await self._is_code(field, where):
+                if use == "order" and text.isdigit() and await selection._is_code(field):
                     break
                 raise InvalidError(
                     f"Cannot compare {field!r}, which holds text such as {text!r}: {reason}. To "
                     "compare it as text, use a str operand, nocase(), or a client without encode"
                 )
 
-    async def _sample(
-        self, field: str, where: list[Condition], *, order: str
-    ) -> tuple[set[str], bool]:
-        """Return a field's first texts in an order, and whether there may be more."""
-        query = {"order": order, "select": field, "limit": _SAMPLE_COUNT}
+    async def _examined(self, use: Use, field: str) -> tuple["Selection", set[str]]:
+        """Read the texts of this selection or, if that exceeds a limit, of its whole range."""
+        with suppress(InvalidError):
+            return self, await self._texts(use, field)
+        whole = replace(self, where=(), position={}, extent=())
         try:
-            found = await self._read([*where, *self.extent, (field, ">=", "")], "entries", query)
+            return whole, await whole._texts(use, field)
         except InvalidError as error:
-            if (where or self.extent) and not has_code(error, "query_too_large"):
-                # With the further conditions, the query has more than a server accepts.
-                whole = Selection(self.connection, self.bounds, (), self.limits)
-                return await whole._sample(field, [], order=order)
-            self.connection.warn(f"unchecked_field: Cannot check the text of {field!r}: {error}")
-            return set(), False
-        return set(_texts_in([one.get("value") for one in found])), len(found) == _SAMPLE_COUNT
+            raise InvalidError(
+                f"Cannot check the text of {field!r}. Create an index that begins with that field, "
+                f"or use a client without encode. The cause: {error}",
+                error.problem,
+            ) from error
 
-    async def _is_code(self, field: str, where: list[Condition]) -> bool:
+    async def _texts(self, use: Use, field: str) -> set[str]:
+        """Return the texts that decide whether a field allows a use."""
+        any_text, sample = [(field, ">=", "")], {"limit": _SAMPLE_COUNT}
+        position = {"order": f"-{field}"} if self.position is None else self.position
+        texts, cursor = await self._page(field, any_text, position | sample)
+        if cursor and use == "number":
+            # This range has every numeral, but not the placeholders "", "-" and "n/a".
+            numerals = [(field, ">=", "-0"), (field, "<", ":")]
+            query: Json = {**(self.position or {}), "limit": _NUMERAL_PAGE_COUNT}
+            while cursor and not any(map(_order_loss, texts)):
+                texts, cursor = await self._page(field, numerals, query)
+                query["cursor"] = cursor
+        elif cursor and self.position is None and (use == "time" or len(_words_in(texts)) < 2):
+            texts |= (await self._page(field, any_text, {"order": field} | sample))[0]
+        return texts
+
+    async def _page(
+        self, field: str, where: Sequence[Condition], query: Json
+    ) -> tuple[set[str], str | None]:
+        page = await self._read(where, "entries", {**query, "select": field})
+        return set(_texts_in([one.get("value") for one in page["entries"]])), page["cursor"]
+
+    async def _is_code(self, field: str) -> bool:
         """Return whether digits sort alike as text and as numbers, as postal codes do."""
         try:
-            present = [*where, *self.extent, (field, "is not", None)]
-            values = [one["value"] for one in await self._read(present, "groups", {"group": field})]
+            found = await self._read([(field, "is not", None)], "groups", {"group": field})
         except InvalidError:
             return False
+        values = [one["value"] for one in found["groups"]]
         if any(isinstance(one, str) and not _NUMBER.fullmatch(one) for one in values):
             return True
         are_digits = all(isinstance(one, str) and one.isdigit() for one in values)
         return are_digits and len(set(map(len, values))) == 1
 
-    async def _read(self, where: list[Condition], part: str, query: Json) -> Any:
-        texts = list(dict.fromkeys(self.connection.codec.conditions(where)))
-        path = path_of("kv", **self.bounds, where=texts, **query)
+    async def _read(self, where: Sequence[Condition], part: str, query: Json) -> Any:
+        texts = self.connection.codec.conditions([*self.where, *self.extent, *where])
+        path = path_of("kv", **self.bounds, where=list(dict.fromkeys(texts)), **query)
         request = Request("GET", path, part, hides_warnings=True)
-        return (await send(self.connection, request, self.limits))[part]
+        return await send(self.connection, request, self.limits)
 
 
 def require_distinct(groups: Iterable[object]) -> None:

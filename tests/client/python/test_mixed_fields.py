@@ -1,0 +1,135 @@
+"""One Decimal among other values never makes a page wrong, and looking for it stays affordable."""
+
+import os
+import random
+from decimal import Decimal
+from itertools import islice
+
+import ankylo
+from ankylo import InvalidError
+from ankylo.testing import start_node
+from node import IS_SWEEP, PATIENCE, NodeTest
+
+READ_COUNT_MAX = 5500
+
+
+def by_list(connect, query):
+    return connect().list(**query, limit=READ_COUNT_MAX)
+
+
+def by_cursor(connect, query, *, is_shared=True):
+    db, cursor = connect(), None
+    while True:
+        page = (db if is_shared else connect()).page(**query, limit=40, cursor=cursor)
+        yield from page.entries
+        if not (cursor := page.cursor):
+            return
+
+
+def by_cursor_of_another_client(connect, query):
+    return by_cursor(connect, query, is_shared=False)
+
+
+def by_position(connect, query):
+    db, after = connect(), None
+    while (page := db.page(**query, limit=40, after=after)).entries:
+        yield from page.entries
+        after = page.after
+
+
+def expected_keys(rows, query):
+    """Filter and sort in Python. A placeholder meets no condition, and None sorts last."""
+    keys = sorted(rows, reverse=query.get("reverse", False))
+    for field, _, least in query["where"]:
+        numbers = [key for key in keys if isinstance(rows[key][field], int | Decimal)]
+        keys = [key for key in numbers if rows[key][field] >= least]
+    for name in reversed(query["order"].split(",") if "order" in query else []):
+        field, sign = name.removeprefix("-"), -1 if name.startswith("-") else 1
+        keys.sort(key=lambda key: (rows[key][field] is None, sign * (rows[key][field] or 0)))
+    return keys
+
+
+class MixedFields(NodeTest):
+    def test_every_page_before_the_failure_is_right(self):
+        draw = random.Random(os.environ.get("ANKYLO_TEST_SEED", "1"))
+
+        def connect():
+            return self.connect(encode=ankylo.to_json)
+
+        for _ in range(300 if IS_SWEEP else 25):
+            rows = {
+                f"{self.prefix}{number:03}": {
+                    "group": draw.choice([1, 2, 2, 2, 3, None]),
+                    "rank": draw.choice([draw.randrange(1000)] * 5 + [None]),
+                    "n": draw.choice([draw.randrange(10)] * 4 + ["", "n/a", "tbd", "1 kg", None]),
+                }
+                for number in range(300)
+            }
+            odd = rows[draw.choice(list(rows))]
+            fields = draw.sample(sorted(odd), draw.randint(0, 2))
+            odd |= {field: Decimal(draw.choice(["2", "2.0", "500.5"])) for field in fields}
+            connect().set_many(rows)
+            order = draw.choice(
+                [None, None, "rank", "-rank", "group", "-group,rank", "group,-rank"]
+            )
+            query = {"order": order} if order else {"reverse": draw.random() < 0.5}
+            where = [(field, ">=", 2) for field in draw.sample(sorted(odd), draw.randint(0, 2))]
+            query |= {"prefix": self.prefix, "where": where}
+            read = draw.choice(
+                [by_list, by_cursor, by_cursor_of_another_client, *[by_position] * bool(order)]
+            )
+            found, expected = [], expected_keys(rows, query)
+            try:
+                for entry in read(connect, query):
+                    found.append(entry.key)
+            except InvalidError as error:
+                self.assertTrue(fields, error)
+                expected = expected[: len(found)]
+            self.assertEqual(found, expected, (query, read.__name__, odd))
+
+    def test_a_total_finds_a_decimal_among_any_texts(self):
+        db = self.connect(encode=ankylo.to_json)
+        texts = ["", "-", "n/a", "tbd"] * 30 + [f"{number} kg" for number in range(1100)]
+        db.set_many({f"{self.prefix}{at:04}": {"n": one} for at, one in enumerate([*texts, 5])})
+        self.assertEqual(db.totals(self.prefix, sum="n").sum["n"], 5)
+        for amount in ("-1.5", "0", "9.90"):
+            db.set(f"{self.prefix}last", {"n": Decimal(amount)})
+            self.assertRaises(InvalidError, db.totals, self.prefix, sum="n")
+
+    def test_the_check_keeps_to_the_limit_on_examined_entries_or_fails(self):
+        with (
+            start_node({"queryEntriesMax": 5000}, timeout=PATIENCE) as node,
+            ankylo.Client(node.url, timeout=PATIENCE, encode=ankylo.to_json) as db,
+            ankylo.Client(node.url, timeout=PATIENCE) as plain,
+        ):
+            rows = [
+                {"state": "paid", "day": f"day {n:04}", "customer": n % 500, "n": n, "cents": n}
+                for n in range(10_000)
+            ]
+            db.set_many({f"order/{one['n']:04}": one for one in rows})
+            for fields in (["state", "day"], ["customer", "day"], ["n"], ["state", "cents"]):
+                db.create_index("order/", fields)
+            cents = ("cents", ">=", 0)
+            for query in (
+                {"where": [cents]},
+                {"where": [cents], "reverse": True},
+                {"where": [cents], "order": "-n"},
+                {"where": [cents], "order": "n", "after": [9990, "order/9990"]},
+                {"where": [cents, ("n", ">", 9900)]},
+                {"where": [("customer", "=", 7)], "order": "-day"},
+                {"where": [("state", "=", "paid")], "order": "cents"},
+                {"order": "state,day"},
+            ):
+                whole = {"prefix": "order/", **query}
+                with self.subTest(query):
+                    expected = list(by_list(lambda: plain, whole))
+                    for read in (by_list, by_cursor):
+                        found = islice(read(lambda: db, whole), READ_COUNT_MAX)
+                        self.assertEqual(list(found), expected)
+            # Only a scan could show that no entry of this tie has text.
+            tied = {"prefix": "order/", "order": "state,cents", "limit": 5}
+            self.assertRaisesRegex(InvalidError, "Create an index", db.page, **tied)
+            db.create_index("order/", "cents")
+            self.assertEqual(len(db.page(**tied).entries), 5)
+            db.merge("order/3000", {"cents": Decimal("0.5")})
+            self.assertRaisesRegex(InvalidError, "holds text", db.page, **tied)
