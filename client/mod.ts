@@ -1,5 +1,5 @@
 /**
- * The client of Ankylo. It needs no package, and runs in Deno, Node 26, Bun, workerd and browsers.
+ * The client of Ankylo. It runs in Deno, Node 26, Bun, workerd and browsers.
  *
  * ```
  * get set delete add ─▶ CallQueue ─▶ /v1/batch ─┐

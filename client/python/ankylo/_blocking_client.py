@@ -138,7 +138,7 @@ class Client(BaseClient["httpx.BaseTransport"], BlockingContext):
         window: Duration | None = None,
         ttl: Duration | None = None,
     ) -> Any:
-        """Add to a number or a field, and return the sum. `window` is a TTL for a new key only."""
+        """Add to a number or a field, and return the sum. `window` is a TTL if the key has none."""
         return run(self._core.add(key, by, field=field, window=window, ttl=ttl))
 
     def merge(

@@ -5,8 +5,8 @@
  * 2. Starts the node. An error, such as a locked folder or a used port, exits with 1.
  * 3. Prints the line `ready URL` to stdout, and notifies systemd.
  * 4. The first SIGTERM or SIGINT stops the node and exits with 0, also before it is ready. One that comes
- *    more than a second later exits at once. An incomplete archive is logged and does not change the exit code:
- *    a supervisor that restarts on failure would bring a primary back while its standby is promoted.
+ *    more than a second later exits at once. With an incomplete archive, the exit code is 3. A supervisor must
+ *    not restart the node then, or it could bring a primary back while its standby is promoted.
  * 5. SIGHUP reads tokens and certificates anew, and stops the node if its terminal is gone.
  * 6. A fatal error blocks the thread while it is written, and exits with 70: nothing may be acknowledged after it.
  *

@@ -229,7 +229,7 @@ class Writes:
         window: Duration | None = None,
         ttl: Duration | None = None,
     ) -> Self:
-        """Add to a number or a field. `window` is a TTL that applies only to a new key."""
+        """Add to a number or a field. `window` is a TTL if the key has none."""
         name = None if field is None else filled(field, "field")
         options = present(field=name, window=duration_text(window), ttl=duration_text(ttl))
         if not isinstance(by, int | float) or isinstance(by, bool):

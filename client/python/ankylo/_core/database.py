@@ -162,7 +162,7 @@ class Database:
         window: Duration | None = None,
         ttl: Duration | None = None,
     ) -> Any:
-        """Add to a number or a field, and return the sum. `window` is a TTL for a new key only."""
+        """Add to a number or a field, and return the sum. `window` is a TTL if the key has none."""
         atomic = self.atomic().add(key, by, field=field, window=window, ttl=ttl)
         return (await atomic.commit()).results[0]
 
