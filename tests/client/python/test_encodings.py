@@ -76,6 +76,8 @@ class Comparisons(NodeTest):
                 db = self.store([old, *newer, noon + timedelta(9)])
                 self.assertRaises(InvalidError, db.count, self.prefix, where=[("n", "=", noon)])
                 self.assertRaises(InvalidError, db.page, self.prefix, order="n")
+                db, where = self.store([*newer, old, noon + timedelta(9)]), [("n", "=", noon)]
+                self.assertRaises(InvalidError, db.page, self.prefix, where=where, order="absent")
         db = self.store(["2030-01-01T00:00:00Z", noon])
         self.assertEqual(len(db.page(self.prefix, order="n").entries), 2)
 
@@ -111,6 +113,10 @@ class Comparisons(NodeTest):
         self.assertEqual(self.store([1, 2]).totals(self.prefix, where=where, sum="n").sum["n"], 3)
         db = self.store([1, Decimal(2)])
         self.assertRaises(InvalidError, db.totals, self.prefix, where=where, sum="n")
+
+    def test_a_malformed_field_gets_no_advice_to_create_an_index(self):
+        with self.assertRaisesRegex(InvalidError, "^Cannot read where"):
+            self.store([1]).count(self.prefix, where=[("a b(", ">", 0)])
 
     def test_a_limited_token_pages_through_long_titles_of_an_earlier_version(self):
         body = {"name": "python-titles", "rights": [{"can": "read", "prefix": self.prefix}]}

@@ -1,5 +1,6 @@
 """One Decimal among other values never makes a page wrong, and looking for it stays affordable."""
 
+import base64
 import os
 import random
 from decimal import Decimal
@@ -86,6 +87,20 @@ class MixedFields(NodeTest):
                 self.assertTrue(fields, error)
                 expected = expected[: len(found)]
             self.assertEqual(found, expected, (query, read.__name__, odd))
+
+    def test_a_key_that_is_not_utf8_ends_the_check_of_a_page(self):
+        keys = [base64.b64encode(self.prefix.encode() + bytes([255, one])) for one in range(5)]
+        sets = [
+            {"op": "set", "keyBase64": key.decode(), "value": {"n": n}}
+            for key, n in zip(keys, [1, 1, "1.5", 1, 1], strict=True)
+        ]
+        self.db.request("POST", "/v1/txn", body={"mutations": sets})
+        db = self.connect(encode=ankylo.to_json)
+        for reverse in (False, True):
+            query = {"prefix": self.prefix, "where": [("n", ">", 0)], "reverse": reverse}
+            cursor = db.page(**query, limit=1).cursor
+            cursor = db.page(**query, limit=1, cursor=cursor).cursor
+            self.assertRaises(InvalidError, db.page, **query, cursor=cursor)
 
     def test_a_total_finds_a_decimal_among_any_texts(self):
         db = self.connect(encode=ankylo.to_json)

@@ -15,7 +15,6 @@ from .wire import (
     Moment,
     filled,
     flag,
-    is_utf8,
     moment_text,
     path_of,
     present,
@@ -93,10 +92,11 @@ class Query:
         bounds, where = self.bounds() | present(at=moment_text(self.at)), list(self.where)
         uses, names = [*uses_of(where, codec), *uses], split_fields(self.order or "")
         if not names:
-            if start and is_utf8(start):
-                bounds |= {"end" if self.reverse else "start": start}
-            if end and is_utf8(end):
-                bounds |= {"start": end} if self.reverse else {"end": end + "\0"}
+            if start:
+                bounds["end" if self.reverse else "start"] = start.encode(errors="surrogateescape")
+            if end:
+                key = end.encode(errors="surrogateescape")
+                bounds |= {"start": key} if self.reverse else {"end": key + b"\0"}
             await Selection(self._connection, bounds, where, limits).require(uses)
             return
         first, *others = [name.removeprefix("-") for name in names]
@@ -106,10 +106,16 @@ class Query:
             return
         whole = Selection(self._connection, bounds, where, limits)
         after = start or (None if self.after is None else codec.position(self.after))
-        extent = [] if last is None else [(first, "<=" if names[0] == first else ">=", last)]
+        since, until = (">=", "<=") if names[0] == first else ("<=", ">=")
+        extent = [] if last is None else [(first, until, last)]
+        times = [one for one in uses if one[0] == "time"]
         await replace(whole, position={"order": self.order, "after": after}, extent=extent).require(
-            [*uses, *(("order", one) for one in others)]
+            [*(one for one in uses if one not in times), *(("order", one) for one in others)]
         )
+        # Every time is text, so the page's order could mean sorting the whole range.
+        if (value := _first_value(after)) is not None:
+            extent = [*extent, (first, since, value)]
+        await replace(whole, extent=extent).require(times)
         if not start:
             # Text anywhere in the first field could belong on this page. Unless the page ends on
             # text, the check above has left those entries out.
@@ -122,8 +128,8 @@ class Query:
         position = None if cursor is None else filled(cursor, "cursor")
         page = await self._read({**self.parameters(), "limit": self.limit, "cursor": position})
         ends, end = self._connection.page_ends, _end_of(page)
-        # After another client's cursor, the check begins where the query does.
-        await self.require_types(span=(ends.pop(position, None), end))
+        # After an unknown cursor, the check begins where the query does.
+        await self.require_types(span=(ends.get(position), end))
         if end and self._connection.codec.encode:
             ends[page.cursor] = end
             if len(ends) > _PAGE_END_COUNT_MAX:

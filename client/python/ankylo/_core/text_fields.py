@@ -20,6 +20,7 @@ from typing import Any, Literal
 from .call import Limits, Request, send
 from .connection import Connection
 from .errors import InvalidError
+from .failures import has_code
 from .values import Codec, Condition
 from .wire import Json, path_of, time_of
 
@@ -81,6 +82,8 @@ class Selection:
         try:
             return whole, await whole._texts(use, field)
         except InvalidError as error:
+            if not has_code(error, "query_too_large"):
+                raise
             raise InvalidError(
                 f"Cannot check the text of {field!r}. Create an index that begins with that field, "
                 f"or use a client without encode. The cause: {error}",
@@ -93,7 +96,7 @@ class Selection:
         position = {"order": f"-{field}"} if self.position is None else self.position
         texts, cursor = await self._page(field, any_text, position | sample)
         if cursor and use == "number":
-            # This range has every numeral, but not the placeholders "", "-" and "n/a".
+            # This range has every finite numeral, but not the placeholders "", "-" and "n/a".
             numerals = [(field, ">=", "-0"), (field, "<", ":")]
             query: Json = {**(self.position or {}), "limit": _NUMERAL_PAGE_COUNT}
             while cursor and not any(map(_order_loss, texts)):
