@@ -70,11 +70,24 @@ export function mapTests(
 export function branchesOf(where: readonly Condition[], place: number): Condition[][] {
   const split = where[place];
   if (isOfField(split) || split.isNegated) return [];
-  return split.anyOf.map((alternative, number) => [
+  const anyOf = alternativesOf(split);
+  return anyOf.map((alternative, number) => [
     ...where.toSpliced(place, 1),
     ...alternative,
-    ...number === 0 ? [] : [{ anyOf: split.anyOf.slice(0, number), isNegated: true }],
+    ...number === 0 ? [] : [{ anyOf: anyOf.slice(0, number), isNegated: true }],
   ]);
+}
+
+/** Returns the alternatives of a condition without redundant parentheses, which would hide tests from the planner. */
+function alternativesOf(condition: Condition): (readonly Condition[])[] {
+  if (isOfField(condition) || condition.isNegated) return [[condition]];
+  return condition.anyOf.flatMap((all) => {
+    if (all.length === 1) return alternativesOf(all[0]);
+    return [all.flatMap((one) => {
+      const [first, second] = alternativesOf(one);
+      return second === undefined ? first : [one];
+    })];
+  });
 }
 
 /** Returns whether release 0.6.0 would misread a condition, so that it requires peer protocol 20. */

@@ -4,7 +4,6 @@ import functools
 import logging
 import re
 import threading
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Literal, Protocol
 
@@ -55,8 +54,6 @@ class Connection:
             lambda: {lane: Semaphore(runtime, size) for lane, size in _IN_FLIGHT_COUNTS_MAX.items()}
         )
         self.codec = Codec()
-        # For recent cursors, the end of the page up to which the query's types are checked.
-        self.page_ends: OrderedDict[str | None, str] = OrderedDict()
         self.activities = per_process(set[Activity])
         self._cleanups = per_process(set[Event])
         self._mutex = per_process(threading.RLock)

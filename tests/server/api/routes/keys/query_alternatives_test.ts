@@ -42,6 +42,18 @@ for (
     const wanted = rows.filter(([, { a, b }]) => a === 7 || b === 7);
     deepEqual([plan, examined, matched], ["index a; index b", 35, wanted.length]);
     deepEqual(rivals.map((one: { plan: string }) => one.plan), ["scan"]);
+    // The clients put every `and` and `or` in parentheses of its own.
+    for (
+      const nested of [
+        "(a=7 or (b=7 and n>=0))",
+        "((a=7) or ((b=7 and (n>=0 and n<9999))))",
+        "(a=7 or (b=7 or a=-1))",
+        "((a=7 and (n<700 or n>=700)) or b=7)",
+      ]
+    ) {
+      const { body } = await send("GET", pathOf([nested], "&explain&count_only"));
+      deepEqual([body.examined, body.matched], [examined, matched], nested);
+    }
     const { body: { sum } } = await send("GET", pathOf(where, "&sum=n"));
     equal(sum.n, wanted.reduce((total, [, { n }]) => total + n, 0));
     for (const order of ["", "&order=-n"]) {
