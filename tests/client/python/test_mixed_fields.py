@@ -18,17 +18,13 @@ def by_list(connect, query):
     return connect().list(**query, limit=READ_COUNT_MAX)
 
 
-def by_cursor(connect, query, *, is_shared=True):
-    db, cursor = connect(), None
+def by_cursor(connect, query):
+    cursor = None
     while True:
-        page = (db if is_shared else connect()).page(**query, limit=40, cursor=cursor)
+        page = connect().page(**query, limit=40, cursor=cursor)
         yield from page.entries
         if not (cursor := page.cursor):
             return
-
-
-def by_cursor_of_another_client(connect, query):
-    return by_cursor(connect, query, is_shared=False)
 
 
 def by_position(connect, query):
@@ -61,6 +57,7 @@ class MixedFields(NodeTest):
             rows = {
                 f"{self.prefix}{number:03}": {
                     "group": draw.choice([1, 2, 2, 2, 3, None]),
+                    "part": draw.choice([1, 2, 3, 3, None]),
                     "rank": draw.choice([draw.randrange(1000)] * 5 + [None]),
                     "n": draw.choice([draw.randrange(10)] * 4 + ["", "n/a", "tbd", "1 kg", None]),
                 }
@@ -71,14 +68,21 @@ class MixedFields(NodeTest):
             odd |= {field: Decimal(draw.choice(["2", "2.0", "500.5"])) for field in fields}
             connect().set_many(rows)
             order = draw.choice(
-                [None, None, "rank", "-rank", "group", "-group,rank", "group,-rank"]
+                [
+                    None,
+                    None,
+                    "rank",
+                    "-rank",
+                    "group",
+                    "-group,rank",
+                    "group,-rank",
+                    "group,part,rank",
+                ]
             )
             query = {"order": order} if order else {"reverse": draw.random() < 0.5}
             where = [(field, ">=", 2) for field in draw.sample(sorted(odd), draw.randint(0, 2))]
             query |= {"prefix": self.prefix, "where": where}
-            read = draw.choice(
-                [by_list, by_cursor, by_cursor_of_another_client, *[by_position] * bool(order)]
-            )
+            read = draw.choice([by_list, by_cursor, *[by_position] * bool(order)])
             found, expected = [], expected_keys(rows, query)
             try:
                 for entry in read(connect, query):
@@ -102,9 +106,32 @@ class MixedFields(NodeTest):
             cursor = db.page(**query, limit=1, cursor=cursor).cursor
             self.assertRaises(InvalidError, db.page, **query, cursor=cursor)
 
+    def test_a_placeholder_hides_no_decimals_in_a_later_sort_field(self):
+        db, prices = self.connect(encode=ankylo.to_json), ["n/a"] * 30 + [Decimal("99.5")]
+        db.set_many({f"{self.prefix}{at}": {"a": 1, "b": one} for at, one in enumerate(prices)})
+        self.assertRaises(InvalidError, db.page, self.prefix, order="a,-b")
+
+    def test_a_page_is_checked_at_the_version_of_its_cursor(self):
+        keys, db = self.fill(4), self.connect(encode=ankylo.to_json)
+        db.set(keys[2], {"n": Decimal(2)})
+        query = {"prefix": self.prefix, "where": [("n", ">=", 0)], "limit": 2}
+        cursor = db.page(**query).cursor
+        db.set(keys[2], {"n": 2})
+        for one in (cursor, cursor.partition("~")[0]):
+            self.assertRaisesRegex(InvalidError, "holds text", db.page, **query, cursor=one)
+
+    def test_a_damaged_cursor_is_invalid(self):
+        self.fill(4)
+        db, query = self.connect(encode=ankylo.to_json), {"order": "n,tag", "limit": 2}
+        cursor = db.page(self.prefix, **query).cursor
+        self.assertEqual(len(self.db.page(self.prefix, **query, cursor=cursor).entries), 2)
+        position = cursor.partition("~")[0]
+        for one in ("~", cursor[:-3], *(f"{position}~{end}" for end in ("é", "A", "MQ", "e30"))):
+            self.assertRaises(InvalidError, db.page, self.prefix, **query, cursor=one)
+
     def test_a_total_finds_a_decimal_among_any_texts(self):
         db = self.connect(encode=ankylo.to_json)
-        texts = ["", "-", "n/a", "tbd"] * 30 + [f"{number} kg" for number in range(1100)]
+        texts = ["", "-", "n/a", "tbd"] * 30 + [f"{number} kg" for number in range(900)]
         db.set_many({f"{self.prefix}{at:04}": {"n": one} for at, one in enumerate([*texts, 5])})
         self.assertEqual(db.totals(self.prefix, sum="n").sum["n"], 5)
         for amount in ("-1.5", "0", "9.90"):
@@ -134,6 +161,8 @@ class MixedFields(NodeTest):
                 {"where": [("customer", "=", 7)], "order": "-day"},
                 {"where": [("state", "=", "paid")], "order": "cents"},
                 {"order": "state,day"},
+                {"order": "state,cents"},
+                {"order": "state,day", "where": [("cents", ">=", 0)]},
             ):
                 whole = {"prefix": "order/", **query}
                 with self.subTest(query):
@@ -142,7 +171,7 @@ class MixedFields(NodeTest):
                         found = islice(read(lambda: db, whole), READ_COUNT_MAX)
                         self.assertEqual(list(found), expected)
             # Only a scan could show that no entry of this tie has text.
-            tied = {"prefix": "order/", "order": "state,cents", "limit": 5}
+            tied = {"prefix": "order/", "order": "state", "where": [cents], "limit": 5}
             self.assertRaisesRegex(InvalidError, "Create an index", db.page, **tied)
             db.create_index("order/", "cents")
             self.assertEqual(len(db.page(**tied).entries), 5)

@@ -1,13 +1,14 @@
 """Lists, queries and deletions of ranges. All pages of a list show the same version."""
 
-import json
+import base64
 import math
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from .call import Limits, Request, send
 from .connection import Connection
-from .errors import InvalidError
+from .errors import GoneError, InvalidError
+from .page_check import require_in_key_order, require_in_order, sort_values
 from .text_fields import Selection, Use, uses_of
 from .values import Codec, Condition, Entry, Position
 from .wire import (
@@ -23,7 +24,6 @@ from .wire import (
 )
 
 _DELETE_COUNT_MAX = 10_000
-_PAGE_END_COUNT_MAX = 256
 
 
 @dataclass(frozen=True)
@@ -76,64 +76,20 @@ class Query:
             where=where, order=order, reverse=reverse, at=at, after=after
         )
 
-    async def require_types(
-        self,
-        uses: Sequence[tuple[Use, str]] = (),
-        limits: Limits | None = None,
-        span: tuple[str | None, str | None] = (None, None),
-    ) -> None:
-        """Refuse a result that has compared the text of a type.
-
-        `span` limits the check to a page. It has the ends of the previous page and of this one.
-        """
-        codec, (start, end) = self._connection.codec, span
-        if not codec.encode:
-            return
-        bounds, where = self.bounds() | present(at=moment_text(self.at)), list(self.where)
-        uses, names = [*uses_of(where, codec), *uses], split_fields(self.order or "")
-        if not names:
-            if start:
-                bounds["end" if self.reverse else "start"] = start.encode(errors="surrogateescape")
-            if end:
-                key = end.encode(errors="surrogateescape")
-                bounds |= {"start": key} if self.reverse else {"end": key + b"\0"}
-            await Selection(self._connection, bounds, where, limits).require(uses)
-            return
-        first, *others = [name.removeprefix("-") for name in names]
-        # A check includes the entries that tie with the page's last one in the first field.
-        last = _first_value(end)
-        if start and _first_value(start) in (None, last):
-            return
-        whole = Selection(self._connection, bounds, where, limits)
-        after = start or (None if self.after is None else codec.position(self.after))
-        since, until = (">=", "<=") if names[0] == first else ("<=", ">=")
-        extent = [] if last is None else [(first, until, last)]
-        times = [one for one in uses if one[0] == "time"]
-        await replace(whole, position={"order": self.order, "after": after}, extent=extent).require(
-            [*(one for one in uses if one not in times), *(("order", one) for one in others)]
-        )
-        # Every time is text, so the page's order could mean sorting the whole range.
-        if (value := _first_value(after)) is not None:
-            extent = [*extent, (first, since, value)]
-        await replace(whole, extent=extent).require(times)
-        if not start:
-            # Text anywhere in the first field could belong on this page. Unless the page ends on
-            # text, the check above has left those entries out.
-            hidden = [] if isinstance(last, str) else [name for _, name in uses]
-            leading = [one for one in uses if one[1] == first]
-            await whole.require([*leading, ("order", first)], hidden)
+    async def require_types(self, uses: Sequence[tuple[Use, str]] = ()) -> None:
+        """Refuse a count or a total that has compared the text of a type."""
+        if self._connection.codec.encode:
+            await self._selection(moment_text(self.at), None).require([*self._uses(), *uses])
 
     async def page(self, cursor: str | None) -> Page:
         """A cursor may come from a user, so the server compares it with the range."""
-        position = None if cursor is None else filled(cursor, "cursor")
+        position, start = (None, None) if cursor is None else self._parts_of(cursor)
         page = await self._read({**self.parameters(), "limit": self.limit, "cursor": position})
-        ends, end = self._connection.page_ends, _end_of(page)
-        # After an unknown cursor, the check begins where the query does.
-        await self.require_types(span=(ends.get(position), end))
-        if end and self._connection.codec.encode:
-            ends[page.cursor] = end
-            if len(ends) > _PAGE_END_COUNT_MAX:
-                ends.popitem(last=False)
+        await self._require_page(page, start, None)
+        if (end := _end_of(page)) and self._is_checked_by_page():
+            # The next page's check begins here, in whichever process reads it.
+            encoded = base64.urlsafe_b64encode(end.encode(errors="surrogateescape")).decode()
+            return replace(page, cursor=f"{page.cursor}~{encoded.rstrip('=')}")
         return page
 
     async def run(
@@ -146,7 +102,7 @@ class Query:
             # Without an index, every page of a sorted list reads all matches again.
             size = min(10 * size, 10_000 if self.order else 1000)
             page = await self._read(query, limits, codec)
-            await self.require_types((), limits, (start, _end_of(page)))
+            await self._require_page(page, start, limits)
             start = _end_of(page)
             self.version = page.version
             for entry in page.entries:
@@ -155,6 +111,43 @@ class Query:
             query["cursor"] = page.cursor
 
     __aiter__ = run
+
+    def _parts_of(self, cursor: str) -> tuple[str, str | None]:
+        """Return the server's cursor, and the end of the previous page if `page` has added it."""
+        position, _, encoded = filled(cursor, "cursor").partition("~")
+        try:
+            start = base64.urlsafe_b64decode(f"{encoded}==").decode(errors="surrogateescape")
+            if self.order:
+                sort_values(start)
+        except (ValueError, TypeError, KeyError, RecursionError) as error:
+            raise InvalidError("Invalid cursor: it is not from a page of this query") from error
+        return filled(position, "cursor"), start or None
+
+    def _uses(self) -> list[tuple[Use, str]]:
+        return list(uses_of(self.where, self._connection.codec))
+
+    def _is_checked_by_page(self) -> bool:
+        is_nested = len(split_fields(self.order or "")) > 1
+        return bool(self._connection.codec.encode and (is_nested or self._uses()))
+
+    def _selection(self, at: str | None, limits: Limits | None) -> Selection:
+        return Selection(self._connection, self.bounds() | present(at=at), self.where, limits)
+
+    async def _require_page(self, page: Page, start: str | None, limits: Limits | None) -> None:
+        async def require(at: str | None) -> None:
+            whole, uses, span = self._selection(at, limits), self._uses(), (start, _end_of(page))
+            if self.order:
+                after = None if self.after is None else codec.position(self.after)
+                await require_in_order(whole, uses, span, order=self.order, after=after)
+            else:
+                await require_in_key_order(whole, uses, span, reverse=self.reverse)
+
+        if (codec := self._connection.codec).encode:
+            try:
+                await require(page.version)
+            except GoneError:
+                # After the last page, nothing retains its version.
+                await require(None)
 
     async def _read(
         self, query: Json, limits: Limits | None = None, codec: Codec | None = None
@@ -168,12 +161,6 @@ class Query:
 def _end_of(page: Page) -> str | None:
     """Return the position or key of a page's last entry, or None if the range ends with it."""
     return page.after or page.entries[-1].key if page.cursor and page.entries else None
-
-
-def _first_value(position: str | None) -> str | float | None:
-    # A position is a JSON array, in which a long string is an object.
-    value = json.loads(position)[0] if position else None
-    return value if isinstance(value, str | int | float) else None
 
 
 async def delete_range(connection: Connection, is_all: bool, **given: object) -> int:

@@ -2,8 +2,8 @@
 
 Stored JSON names no types, so the server cannot tell `Decimal("9.90")` from the string "9.90". A
 client with `encode` therefore reads texts of each field that a call compares, and judges by their
-form. If the field has one type, any text shows it. Further reads cover mixed fields: those that are
-used as numbers for every numeral, and the others for their least and greatest texts.
+form. If the field has one type, any text shows it. A second read covers mixed fields. It takes the
+texts that begin as numbers do, or those at the other end of the field's order.
 """
 
 import re
@@ -28,7 +28,7 @@ Use = Literal["order", "number", "time"]
 """A sort or extreme; a sum or a condition with a number; a condition with a datetime."""
 
 _SAMPLE_COUNT = 20
-_NUMERAL_PAGE_COUNT = 1000
+_NUMERAL_COUNT_MAX = 1000
 _NUMBER = re.compile(r"-?([0-9]+([./][0-9]+)?(E[+-][0-9]+)?|Infinity|NaN)")
 _DURATION = re.compile(r"-?P(?=.*[0-9])([0-9]+Y)?([0-9]+D)?(T([0-9.]+[HMS])+)?")
 _CLOCK = r"\d\d:\d\d:\d\d(\.\d+)?"
@@ -95,15 +95,15 @@ class Selection:
         any_text, sample = [(field, ">=", "")], {"limit": _SAMPLE_COUNT}
         position = {"order": f"-{field}"} if self.position is None else self.position
         texts, cursor = await self._page(field, any_text, position | sample)
-        if cursor and use == "number":
+        if not cursor or (use == "order" and len(_words_in(texts)) > 1):
+            return texts
+        if use != "number" and self.position is None:
+            return texts | (await self._page(field, any_text, {"order": field} | sample))[0]
+        if _words_in(texts) or use == "number":
             # This range has every finite numeral, but not the placeholders "", "-" and "n/a".
             numerals = [(field, ">=", "-0"), (field, "<", ":")]
-            query: Json = {**(self.position or {}), "limit": _NUMERAL_PAGE_COUNT}
-            while cursor and not any(map(_order_loss, texts)):
-                texts, cursor = await self._page(field, numerals, query)
-                query["cursor"] = cursor
-        elif cursor and self.position is None and (use == "time" or len(_words_in(texts)) < 2):
-            texts |= (await self._page(field, any_text, {"order": field} | sample))[0]
+            query = {**(self.position or {}), "limit": _NUMERAL_COUNT_MAX}
+            texts |= (await self._page(field, numerals, query))[0]
         return texts
 
     async def _page(
