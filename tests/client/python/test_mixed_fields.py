@@ -3,13 +3,16 @@
 import base64
 import os
 import random
+from datetime import datetime, timezone
 from decimal import Decimal
 from itertools import islice
+
+import httpx
 
 import ankylo
 from ankylo import InvalidError
 from ankylo.testing import start_node
-from node import IS_SWEEP, PATIENCE, NodeTest
+from node import IS_SWEEP, NO_AUTHORITIES, PATIENCE, NodeTest
 
 READ_COUNT_MAX = 5500
 
@@ -44,6 +47,18 @@ def expected_keys(rows, query):
         field, sign = name.removeprefix("-"), -1 if name.startswith("-") else 1
         keys.sort(key=lambda key: (rows[key][field] is None, sign * (rows[key][field] or 0)))
     return keys
+
+
+class WithoutPositions(httpx.HTTPTransport):
+    """Removes `after` from each page, as release 0.6.0 has none."""
+
+    def handle_request(self, request):
+        response = super().handle_request(request)
+        if (request.method, request.url.path) != ("GET", "/v1/kv"):
+            return response
+        response.read()
+        body = {name: one for name, one in response.json().items() if name != "after"}
+        return httpx.Response(response.status_code, json=body)
 
 
 class MixedFields(NodeTest):
@@ -120,13 +135,50 @@ class MixedFields(NodeTest):
         for one in (cursor, cursor.partition("~")[0]):
             self.assertRaisesRegex(InvalidError, "holds text", db.page, **query, cursor=one)
 
+    def test_a_position_hides_no_decimal_in_a_descending_field(self):
+        db, query = self.connect(encode=ankylo.to_json), {"order": "a,-b", "after": [1, 9, "k"]}
+        db.set_many({f"{self.prefix}{b}": {"a": 1, "b": b} for b in (1, 2, 5)})
+        self.assertEqual(len(db.page(self.prefix, **query).entries), 3)
+        db.merge(f"{self.prefix}2", {"b": Decimal(2)})
+        self.assertRaisesRegex(InvalidError, "holds text", db.page, self.prefix, **query)
+
+    def test_times_are_checked_in_entries_without_the_sort_field(self):
+        db = self.connect(encode=ankylo.to_json)
+        noon = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
+        db.set_many({f"{self.prefix}{n}": {"n": n, "at": noon} for n in (1, 2, 3, None)})
+        query = {"prefix": self.prefix, "order": "n", "where": [("at", ">=", noon)], "limit": 2}
+        self.assertEqual(len(db.page(**query, cursor=db.page(**query).cursor).entries), 2)
+        db.merge(f"{self.prefix}None", {"at": "2030-01-01T09:00:00-05:00"})
+        cursor = db.page(**query).cursor
+        self.assertRaisesRegex(InvalidError, "holds text", db.page, **query, cursor=cursor)
+
+    def test_sorted_pages_are_checked_without_positions(self):
+        keys = self.fill(150)
+        db = self.connect(encode=ankylo.to_json, transport=WithoutPositions(verify=NO_AUTHORITIES))
+        query = {"prefix": self.prefix, "order": "n", "where": [("m", "!=", 1)]}
+        for read in (by_list, by_cursor):
+            self.assertEqual([one.key for one in read(lambda: db, query)], keys)
+        db.merge(keys[-1], {"m": Decimal(1)})
+        for read in (by_list, by_cursor):
+            self.assertRaisesRegex(InvalidError, "holds text", list, read(lambda: db, query))
+
+    def test_an_altered_cursor_reads_nothing_outside_the_range(self):
+        keys, db = self.fill(6), self.connect(encode=ankylo.to_json)
+        db.set_many({key: {"n": Decimal("7.5")} for key in (keys[0], keys[5])})
+        query = {"start": keys[1], "end": keys[5], "where": [("n", ">", 0)], "limit": 2}
+        for reverse, outside in ((False, keys[0]), (True, f"{keys[5]}z")):
+            position = db.page(**query, reverse=reverse).cursor.partition("~")[0]
+            cursor = f"{position}~{base64.urlsafe_b64encode(outside.encode()).decode()}"
+            self.assertEqual(len(db.page(**query, reverse=reverse, cursor=cursor).entries), 2)
+
     def test_a_damaged_cursor_is_invalid(self):
         self.fill(4)
         db, query = self.connect(encode=ankylo.to_json), {"order": "n,tag", "limit": 2}
         cursor = db.page(self.prefix, **query).cursor
         self.assertEqual(len(self.db.page(self.prefix, **query, cursor=cursor).entries), 2)
         position = cursor.partition("~")[0]
-        for one in ("~", cursor[:-3], *(f"{position}~{end}" for end in ("é", "A", "MQ", "e30"))):
+        ends = ("é", "A", "MQ", "e30", base64.urlsafe_b64encode(b'["\xff",1,"k"]').decode())
+        for one in ("~", cursor[:-3], *(f"{position}~{end}" for end in ends)):
             self.assertRaises(InvalidError, db.page, self.prefix, **query, cursor=one)
 
     def test_a_total_finds_a_decimal_among_any_texts(self):

@@ -22,7 +22,9 @@ async def require_in_key_order(
     start, end = (one and one.encode(errors="surrogateescape") for one in span)
     bounds = dict(whole.bounds)
     if start:
-        bounds["end" if reverse else "start"] = start
+        # A cursor may come from a user, and must not widen the range.
+        name, narrowest = ("end", min) if reverse else ("start", max)
+        bounds[name] = narrowest(start, bounds[name].encode()) if name in bounds else start
     if end:
         bounds |= {"start": end} if reverse else {"end": end + b"\0"}
     await replace(whole, bounds=bounds).require(uses)
@@ -39,18 +41,24 @@ async def require_in_order(
         return
     after, numbers = start or after, [one for one in uses if one[0] == "number"]
     page = replace(whole, position={"order": order, "after": after})
-    hidden = [name for _, name in numbers]
+    hidden, first = [name for _, name in numbers], sort_values(after)
     for place, field in enumerate(fields[1:], 1):
         # Text in a field could belong anywhere among the entries that tie in the fields before it.
-        own = [one for one in numbers if one[1] == field]
-        await replace(page, extent=_until(names, last[:place])).require(
-            [*own, ("order", field)], hidden
-        )
+        needs: list[tuple[Use, str]] = [one for one in numbers if one[1] == field]
+        needs.append(("order", field))
+        await replace(page, extent=_until(names, last[:place])).require(needs, hidden)
+        if after and not start and names[place].startswith("-"):
+            # In descending order, text precedes the number in the caller's position.
+            tie = [(name, "=", one) for name, one in zip(fields[:place], first, strict=False)]
+            await replace(whole, position={"order": order}, extent=tie).require(needs, hidden)
     extent = _until(names, last)
     await replace(page, extent=extent).require(one for one in numbers if one[1] not in fields)
     # Every time is text, so reading them in the page's order could sort the whole range.
-    since = [(fields[0], _signs(names[0])[1] + "=", one) for one in sort_values(after)[:1]]
-    await replace(whole, extent=[*extent, *since]).require(one for one in uses if one[0] == "time")
+    if first:
+        since = (fields[0], _signs(names[0])[1] + "=", first[0])
+        # Entries without the field sort last, and meet no comparison.
+        extent = [*extent, since if last else {"or": [since, (fields[0], "is", None)]}]
+    await replace(whole, extent=extent).require(one for one in uses if one[0] == "time")
     if not start:
         # If the page ends on text, the checks above have covered the other fields of such entries.
         is_text = bool(last) and isinstance(last[0], str)

@@ -86,7 +86,7 @@ class Query:
         position, start = (None, None) if cursor is None else self._parts_of(cursor)
         page = await self._read({**self.parameters(), "limit": self.limit, "cursor": position})
         await self._require_page(page, start, None)
-        if (end := _end_of(page)) and self._is_checked_by_page():
+        if (end := self._end_of(page)) and self._is_checked_by_page():
             # The next page's check begins here, in whichever process reads it.
             encoded = base64.urlsafe_b64encode(end.encode(errors="surrogateescape")).decode()
             return replace(page, cursor=f"{page.cursor}~{encoded.rstrip('=')}")
@@ -103,7 +103,7 @@ class Query:
             size = min(10 * size, 10_000 if self.order else 1000)
             page = await self._read(query, limits, codec)
             await self._require_page(page, start, limits)
-            start = _end_of(page)
+            start = self._end_of(page)
             self.version = page.version
             for entry in page.entries:
                 yield entry
@@ -118,10 +118,17 @@ class Query:
         try:
             start = base64.urlsafe_b64decode(f"{encoded}==").decode(errors="surrogateescape")
             if self.order:
-                sort_values(start)
+                sort_values(text(start, "cursor"))
         except (ValueError, TypeError, KeyError, RecursionError) as error:
             raise InvalidError("Invalid cursor: it is not from a page of this query") from error
         return filled(position, "cursor"), start or None
+
+    def _end_of(self, page: Page) -> str | None:
+        """Return the position or key of a page's last entry, or None if the range ends with it."""
+        if not page.cursor or not page.entries:
+            return None
+        # Release 0.6.0 sends no position. With an empty one, the first check covers all pages.
+        return (page.after or "[]") if self.order else page.entries[-1].key
 
     def _uses(self) -> list[tuple[Use, str]]:
         return list(uses_of(self.where, self._connection.codec))
@@ -135,7 +142,8 @@ class Query:
 
     async def _require_page(self, page: Page, start: str | None, limits: Limits | None) -> None:
         async def require(at: str | None) -> None:
-            whole, uses, span = self._selection(at, limits), self._uses(), (start, _end_of(page))
+            whole, uses = self._selection(at, limits), self._uses()
+            span = start, self._end_of(page)
             if self.order:
                 after = None if self.after is None else codec.position(self.after)
                 await require_in_order(whole, uses, span, order=self.order, after=after)
@@ -156,11 +164,6 @@ class Query:
         page, codec = await send(self._connection, request, limits), codec or self._connection.codec
         entries = [codec.entry(found) for found in page["entries"]]
         return Page(entries, page["cursor"], page["versionstamp"], page.get("after"))
-
-
-def _end_of(page: Page) -> str | None:
-    """Return the position or key of a page's last entry, or None if the range ends with it."""
-    return page.after or page.entries[-1].key if page.cursor and page.entries else None
 
 
 async def delete_range(connection: Connection, is_all: bool, **given: object) -> int:
