@@ -54,11 +54,12 @@ async def require_in_order(
     extent = _until(names, last)
     await replace(page, extent=extent).require(one for one in numbers if one[1] not in fields)
     # Every time is text, so reading them in the page's order could sort the whole range.
-    if first:
-        since = (fields[0], _signs(names[0])[1] + "=", first[0])
-        # Entries without the field sort last, and meet no comparison.
-        extent = [*extent, since if last else {"or": [since, (fields[0], "is", None)]}]
-    await replace(whole, extent=extent).require(one for one in uses if one[0] == "time")
+    for time in dict.fromkeys(one for one in uses if one[0] == "time"):
+        since: list[Condition] = [(fields[0], _signs(names[0])[1] + "=", one) for one in first[:1]]
+        if since and not last and time[1] != fields[0]:
+            # Entries without the first field sort last, and meet no comparison.
+            since = [{"or": [*since, (fields[0], "is", None)]}]
+        await replace(whole, extent=[*extent, *since]).require([time])
     if not start:
         # If the page ends on text, the checks above have covered the other fields of such entries.
         is_text = bool(last) and isinstance(last[0], str)
