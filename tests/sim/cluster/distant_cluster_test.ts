@@ -31,3 +31,13 @@ for (const { roundTripMs, writeMax, readMax, ...layout } of fewOf(2, cases)) {
     ok(reading <= readMax, `a read takes ${reading}`);
   });
 }
+
+Deno.test("lease reads save a sharded write the oracle's round trip", async () => {
+  const roundTripsOf = async (isLeaseOn: boolean) => {
+    using cluster = new DistantCluster(40, { options: { raft: { isLeaseOn } } });
+    await cluster.start();
+    return await cluster.roundTrips(write);
+  };
+  const [without, withLease] = [await roundTripsOf(false), await roundTripsOf(true)];
+  ok(without <= 2.85 && withLease <= 1.9, `a write takes ${without}, or ${withLease} with a lease`);
+});
