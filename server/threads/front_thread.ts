@@ -29,6 +29,8 @@ export interface FrontThreadOptions {
   readonly address: Pick<Deno.NetAddr, "hostname" | "port">;
   readonly tls: ListenerTls;
   readonly limits: DrainLimits;
+  /** As in the options of a `SharedListener`. */
+  readonly closings: Int32Array;
   /** The ends of its ports to the additional data threads. */
   readonly moreEnds: readonly PortEnd[];
   onFatal(error: unknown): void;
@@ -52,7 +54,8 @@ export class FrontThread {
   #failure: string | undefined = "its channel was closed";
 
   constructor(options: FrontThreadOptions) {
-    const { number, host, address: { hostname, port: portNumber }, tls, limits } = options;
+    const { number, host, address: { hostname, port: portNumber }, tls, limits, closings } =
+      options;
     const [own, other] = portEnds();
     const port = this.#port = new Port(own, options.onFatal);
     const ends = [other, ...options.moreEnds];
@@ -72,7 +75,15 @@ export class FrontThread {
       ends.forEach(closePort);
     });
     const address = { hostname, port: portNumber };
-    const start: FrontStart = { protocol: protocolVersionMax, setup, ends, address, tls, limits };
+    const start: FrontStart = {
+      protocol: protocolVersionMax,
+      setup,
+      ends,
+      address,
+      tls,
+      limits,
+      closings,
+    };
     worker.postMessage(start);
     this.started = port.call("listen").then(() => {
       this.isStarting = false;

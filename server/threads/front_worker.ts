@@ -30,6 +30,8 @@ export interface FrontStart {
   readonly address: { readonly hostname: string; readonly port: number };
   readonly tls: ListenerTls;
   readonly limits: DrainLimits;
+  /** As in the options of a `SharedListener`. */
+  readonly closings: Int32Array;
 }
 
 /** The answer to a beat of the main thread. */
@@ -44,7 +46,7 @@ const figuresMs = 100;
 
 tracing?.restrictRuntimeSpans();
 
-function run({ protocol, setup, ends, address, tls, limits }: FrontStart): void {
+function run({ protocol, setup, ends, address, tls, limits, closings }: FrontStart): void {
   // A worker may start long after the main thread, and after an upgrade has been installed.
   if (protocol !== protocolVersionMax) {
     throw new Error("Another release has replaced the program's files: restart the node");
@@ -89,6 +91,7 @@ function run({ protocol, setup, ends, address, tls, limits }: FrontStart): void 
     tls,
     clock,
     limits,
+    closings,
     directory: "",
     reserve: { fill: () => hasDescriptors, release: () => false },
     handle: keepEventSources(front.handle),

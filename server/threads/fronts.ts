@@ -57,6 +57,9 @@ export class Fronts {
   readonly #options: ApiListenerOptions;
   readonly #demand: WorkerDemand = new WorkerDemand();
   readonly #main: SharedListener;
+  readonly #closings: Int32Array = new Int32Array(
+    new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT),
+  );
   readonly #timers: ReturnType<typeof setInterval>[] = [];
   #slots: readonly Slot[] = [];
   #config: FrontsConfig | undefined;
@@ -80,6 +83,7 @@ export class Fronts {
       reserve: { fill: () => this.#hasDescriptors, release: () => false },
       clock: { monotonicMs: () => performance.now() },
       limits: demandLimits,
+      closings: this.#closings,
       hasDownloads: () => this.#config?.server.timeouts.hasDownloads === true,
       onClosed: () => {
         const server = this.#config?.server;
@@ -226,6 +230,7 @@ export class Fronts {
       address: this.address,
       tls: this.#tls,
       limits: demandLimits,
+      closings: this.#closings,
       moreEnds: config.moreEnds?.() ?? [],
       onFatal,
       onEnded,

@@ -9,6 +9,9 @@
  *     a while. That closes the connections that were idle all the time, and sends `GOAWAY` over HTTP/2.
  *  3. Watches continue until they end.
  *
+ * Threads take step 2 one at a time. The clients of one reconnect at once, and a second listener that closed then would
+ * reset those in its backlog. So each closing begins the quiet time of the other threads again.
+ *
  * Step 2 also waits for downloads. After a `GOAWAY`, the runtime closes the socket as soon as the kernel has the last
  * byte. The client's next flow control frame then resets the connection, which discards the bytes that are unsent. The
  * runtime does not tell when they have left, so the minimum time of a drain begins again after a download.
@@ -37,6 +40,8 @@ export interface Traffic {
 export interface SharedListenerOptions extends ApiListenerOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly limits: DrainLimits;
+  /** One number that all threads of the port share: how often a drain has closed a listener. */
+  readonly closings: Int32Array;
   /** Tells whether this thread is sending a response in pieces that will end by itself. */
   hasDownloads(): boolean;
   /** Called when the listener closes. */
@@ -49,6 +54,8 @@ interface Drain {
   checkedAtMs: number;
   /** The time without activity that the checks have observed. */
   quietMs: number;
+  /** The shared count of closings at the last check. */
+  closingCount: number;
   /** The HTTP/2 connections that have sent a request. */
   readonly known: Set<string>;
   /** Set once one of them has sent another. Only closing moves such a connection. */
@@ -108,22 +115,29 @@ export class SharedListener {
    */
   drain(mustClose: boolean): void {
     if (this.#listener === undefined) return;
-    const { clock, limits: { drainMsMin, quietMs } } = this.#options;
+    const { clock, closings, limits: { drainMsMin, quietMs } } = this.#options;
     const nowMs = clock.monotonicMs();
+    const closingCount = Atomics.load(closings, 0);
     const drain = this.#drain ??= {
       startMs: nowMs,
       checkedAtMs: nowMs,
       quietMs: 0,
+      closingCount,
       known: new Set(),
       hasHttp2: false,
     };
     // After a pause of this thread, requests may be waiting unread.
     drain.quietMs += Math.min(nowMs - drain.checkedAtMs, quietMs / quietCheckCountMin);
     drain.checkedAtMs = nowMs;
+    if (drain.closingCount !== closingCount) drain.quietMs = 0;
+    drain.closingCount = closingCount;
     if (this.#options.hasDownloads()) drain.startMs = nowMs;
     const isQuiet = this.#pendingCount === 0 && drain.quietMs > quietMs;
     const isDue = nowMs - drain.startMs >= drainMsMin && (mustClose || drain.hasHttp2);
-    if (isQuiet && isDue) this.close();
+    if (!isQuiet || !isDue) return;
+    const isFirst =
+      Atomics.compareExchange(closings, 0, closingCount, closingCount + 1) === closingCount;
+    if (isFirst) this.close();
   }
 
   /** Closes the listener at once. */
