@@ -181,14 +181,18 @@ class MixedFields(NodeTest):
         for one in ("~", cursor[:-3], *(f"{position}~{end}" for end in ends)):
             self.assertRaises(InvalidError, db.page, self.prefix, **query, cursor=one)
 
-    def test_a_total_finds_a_decimal_among_any_texts(self):
+    def test_a_total_or_a_condition_finds_a_decimal_among_any_texts(self):
         db = self.connect(encode=ankylo.to_json)
-        texts = ["", "-", "n/a", "tbd"] * 30 + [f"{number} kg" for number in range(900)]
+        texts = ["", "-", "n/a", "tbd"] * 30 + [f"{number} kg" for number in range(2500)]
         db.set_many({f"{self.prefix}{at:04}": {"n": one} for at, one in enumerate([*texts, 5])})
         self.assertEqual(db.totals(self.prefix, sum="n").sum["n"], 5)
-        for amount in ("-1.5", "0", "9.90"):
+        query = {"where": [("n", "=", 5)], "order": "absent"}
+        self.assertEqual(len(db.page(self.prefix, **query).entries), 1)
+        for amount in ("-1.5", "0", "9.90", "Infinity", "-Infinity", "NaN"):
             db.set(f"{self.prefix}last", {"n": Decimal(amount)})
-            self.assertRaises(InvalidError, db.totals, self.prefix, sum="n")
+            with self.assertRaisesRegex(InvalidError, "holds text"):
+                db.totals(self.prefix, sum="n")
+            self.assertRaisesRegex(InvalidError, "holds text", db.page, self.prefix, **query)
 
     def test_the_check_keeps_to_the_limit_on_examined_entries_or_fails(self):
         with (

@@ -2,8 +2,8 @@
 
 Stored JSON names no types, so the server cannot tell `Decimal("9.90")` from the string "9.90". A
 client with `encode` therefore reads texts of each field that a call compares, and judges by their
-form. If the field has one type, any text shows it. A second read covers mixed fields. It takes the
-texts that begin as numbers do, or those at the other end of the field's order.
+form. If the field has one type, any text shows it. Further reads cover mixed fields. They take the
+texts that may be numbers, or those at the other end of the field's order.
 """
 
 import re
@@ -28,7 +28,7 @@ Use = Literal["order", "number", "time"]
 """A sort or extreme; a sum or a condition with a number; a condition with a datetime."""
 
 _SAMPLE_COUNT = 20
-_NUMERAL_COUNT_MAX = 1000
+_NUMERAL_PAGE_COUNT = 1000
 _NUMBER = re.compile(r"-?([0-9]+([./][0-9]+)?(E[+-][0-9]+)?|Infinity|NaN)")
 _DURATION = re.compile(r"-?P(?=.*[0-9])([0-9]+Y)?([0-9]+D)?(T([0-9.]+[HMS])+)?")
 _CLOCK = r"\d\d:\d\d:\d\d(\.\d+)?"
@@ -99,11 +99,16 @@ class Selection:
             return texts
         if use != "number" and self.position is None:
             return texts | (await self._page(field, any_text, {"order": field} | sample))[0]
-        if _words_in(texts) or use == "number":
-            # This range has every finite numeral, but not the placeholders "", "-" and "n/a".
-            numerals = [(field, ">=", "-0"), (field, "<", ":")]
-            query = {**(self.position or {}), "limit": _NUMERAL_COUNT_MAX}
-            texts |= (await self._page(field, numerals, query))[0]
+        # This includes every number, but not the placeholders "", "-" and "n/a".
+        finite = {"and": [(field, ">=", "-0"), (field, "<", ":")]}
+        numerals = [{"or": [finite, (field, "in", ["Infinity", "NaN"])]}]
+        query = {**(self.position or {}), "limit": _NUMERAL_PAGE_COUNT}
+        is_open = use == "number" or bool(_words_in(texts))
+        while is_open:
+            found, query["cursor"] = await self._page(field, numerals, query)
+            texts |= found
+            # In an order, so many words that begin with digits make the field text.
+            is_open = use == "number" and bool(query["cursor"]) and not any(map(_order_loss, found))
         return texts
 
     async def _page(
