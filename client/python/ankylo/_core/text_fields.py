@@ -99,17 +99,18 @@ class Selection:
             return texts
         if use != "number" and self.position is None:
             return texts | (await self._page(field, any_text, {"order": field} | sample))[0]
-        # This includes every number, but not the placeholders "", "-" and "n/a".
-        finite = {"and": [(field, ">=", "-0"), (field, "<", ":")]}
-        numerals = [{"or": [finite, (field, "in", ["Infinity", "NaN"])]}]
+        if use != "number" and not _words_in(texts):
+            return texts
+        # This range has every finite numeral, but not the placeholders "", "-" and "n/a".
+        numerals = [(field, ">=", "-0"), (field, "<", ":")]
         query = {**(self.position or {}), "limit": _NUMERAL_PAGE_COUNT}
-        is_open = use == "number" or bool(_words_in(texts))
-        while is_open:
-            found, query["cursor"] = await self._page(field, numerals, query)
-            texts |= found
-            # In an order, so many words that begin with digits make the field text.
-            is_open = use == "number" and bool(query["cursor"]) and not any(map(_order_loss, found))
-        return texts
+        found, cursor = await self._page(field, numerals, query)
+        # In an order, a page of words that begin with digits makes the field text.
+        while use == "number" and cursor and not any(map(_order_loss, found)):
+            found, cursor = await self._page(field, numerals, query | {"cursor": cursor})
+        if use == "number":
+            found |= (await self._page(field, [(field, "in", ["Infinity", "NaN"])], query))[0]
+        return texts | found
 
     async def _page(
         self, field: str, where: Sequence[Condition], query: Json
