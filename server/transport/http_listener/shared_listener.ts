@@ -1,5 +1,5 @@
 /**
- * One thread's part of a port that several threads share. The thread can leave the port without failing a request.
+ * One thread's part of a port that several threads share. The thread can leave the port without interrupting a request.
  *
  * The runtime cannot pass a connection to another thread. Closing a listener interrupts HTTP/1.1 uploads, and drops the
  * connections whose next request it has not read yet. So a thread that leaves first _drains_:
@@ -10,7 +10,8 @@
  *  3. Watches continue until they end.
  *
  * Threads take step 2 one at a time. The clients of one reconnect at once, and a second listener that closed then would
- * reset those in its backlog. So each closing begins the quiet time of the other threads again.
+ * reset those in its backlog. So each closing begins the quiet time of the other threads again. The runtime also sends
+ * `GOAWAY` before it closes the socket, so the quickest clients can still be reset in this listener's own backlog.
  *
  * Step 2 also waits for downloads. After a `GOAWAY`, the runtime closes the socket as soon as the kernel has the last
  * byte. The client's next flow control frame then resets the connection, which discards the bytes that are unsent. The

@@ -1,5 +1,5 @@
 /**
- * HTTP workers start and stop with the load, in real processes. The clients here never retry.
+ * HTTP workers start and stop with the load, in real processes. The clients here never repeat a request.
  *
  * @module
  */
@@ -184,8 +184,9 @@ test("increments and watches stay exact while the load starts and stops the work
         await node.untilWorkersServe();
         return await node.watch(round % 2 === 0);
       }, { keepsConnections: round % 3 !== 0 });
-      // The watch keeps at most one worker, which has closed its listener about as early as the other.
+      // The watch keeps at most one worker, which closes its listener within a quiet time of the other.
       await node.untilCount("front_stopped", 2 * round - 1);
+      await new Promise((resolve) => setTimeout(resolve, 600));
       const { addedCount } = node;
       await until("more calls", () => Promise.resolve(node.addedCount > addedCount + 50));
       await finishWatch();
@@ -282,12 +283,28 @@ test("a worker that is to stop waits for slow HTTP/2 downloads", async (node) =>
 
 test("HTTP/2 connections move to the workers and back", async (node) => {
   const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+  const sender = () => {
+    const client = node.undo.use(Deno.createHttpClient({ caCerts: [node.ca], http1: false }));
+    let resetCount = 0;
+    const send = async (path: string, init?: RequestInit): Promise<string> => {
+      try {
+        const response = await fetch(node.process.url + path, { ...init, client, headers });
+        const text = await response.text();
+        equal(response.status, 200, text);
+        return text;
+      } catch (error) {
+        // Each of the three listeners may reset one connection attempt as it closes. No request was sent then.
+        const isUnsent = /\(Connect\): (?!.*refused)/.test(String((error as Error).cause));
+        if (!isUnsent || ++resetCount > 3) throw error;
+        return await send(path, init);
+      }
+    };
+    return send;
+  };
   const call = async (isOver: () => boolean) => {
-    using client = Deno.createHttpClient({ caCerts: [node.ca], http1: false });
+    const send = sender();
     while (!isOver()) {
-      const init = { client, headers, method: "POST", body: increment };
-      const response = await fetch(`${node.process.url}/v1/txn`, init);
-      equal(response.status, 200, await response.text());
+      await send("/v1/txn", { method: "POST", body: increment });
       node.addedCount++;
     }
   };
@@ -298,9 +315,12 @@ test("HTTP/2 connections move to the workers and back", async (node) => {
   ];
   const steps = async () => {
     await node.untilCount("front_started", 2);
-    // A new connection on the main thread delays its drain.
-    const isServed = async () => Math.max(...await node.workerRequests()) > 100;
-    await until("workers", isServed, { pollMs: 1_500 });
+    // A new connection on the main thread would delay its drain.
+    const poll = sender();
+    await until("workers", async () => {
+      const threads: ThreadView[] = JSON.parse(await poll("/v1/status")).threads;
+      return threads.slice(1).some(({ requestCount }) => requestCount > 100);
+    }, { pollMs: 500 });
     isBurstOver = true;
     await node.untilCount("front_stopped", 2);
   };
