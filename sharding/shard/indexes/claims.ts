@@ -50,6 +50,7 @@ import {
   combinationCountMax,
   findCombination,
   oversizedText,
+  soleText,
   uniqueTexts,
 } from "./unique_values.ts";
 import { lockCountMax } from "../model/lock_limit.ts";
@@ -136,7 +137,8 @@ export function* readForBuild(
   const document = documentIn(envelope);
   const meter = new StepMeter();
   const names = new Set<string>();
-  for (const text of yield* uniqueTexts(index, key, document)) {
+  const sole = soleText(index, key, document);
+  for (const text of sole === undefined ? yield* uniqueTexts(index, key, document) : [sole]) {
     names.add(nameOf(text));
     if (meter.isDue()) yield;
   }

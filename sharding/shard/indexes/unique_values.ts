@@ -19,9 +19,11 @@ import {
   type Document,
   folded,
   mayBeRounded,
+  rootOf,
   type Scalar,
   spelledObjectOf,
   valuesInSteps,
+  valuesOf,
 } from "../documents/fields.ts";
 import { documentFor } from "../legacy/index_rules.ts";
 import { withoutStamp } from "../model/key_codec.ts";
@@ -35,6 +37,8 @@ export const combinationCountMax = 1_024;
 const partLengthMax = 44;
 /** A longer string is shortened in errors. */
 const shownLengthMax = 128;
+/** The fields of a longer document are read with pauses. */
+const unpausedLengthMax = 4_096;
 
 /** Returns the texts of a key's values. They may repeat. */
 export function* uniqueTexts(
@@ -43,8 +47,7 @@ export function* uniqueTexts(
   document: Document | undefined,
 ): Steps<string[]> {
   const meter = new StepMeter();
-  const segment = segmentOf(index, key);
-  const scope = segment === undefined ? index.version : `${index.version}/${partOf(segment)}`;
+  const scope = scopeOf(index, key);
   if (isPaired(index)) {
     const combinations = yield* combinationsOf(index, key, document);
     if (combinations === undefined) return [oversizedText(index)];
@@ -52,8 +55,7 @@ export function* uniqueTexts(
     const parts = new Map<Scalar, string>();
     const texts: string[] = [];
     for (const values of combinations) {
-      for (const value of values) if (!parts.has(value)) parts.set(value, partOf(value));
-      texts.push(`${scope} tuple ${values.map((value) => parts.get(value)).join(" ")}`);
+      texts.push(tupleText(scope, values.map((value) => parts.getOrInsertComputed(value, partOf))));
       if (meter.isDue()) yield;
     }
     return texts;
@@ -62,7 +64,7 @@ export function* uniqueTexts(
   if (lists.length === 1) {
     const texts: string[] = [];
     for (const value of lists[0]) {
-      texts.push(`${scope} ${typeof value} ${value}`);
+      texts.push(valueText(scope, value));
       if (meter.isDue()) yield;
     }
     return texts;
@@ -85,6 +87,32 @@ export function* uniqueTexts(
     texts = longer;
   }
   return texts;
+}
+
+/**
+ * Returns the text of a small document with exactly one value in each field; undefined for any other. Most keys are
+ * like that, and the generators of `uniqueTexts` cost more than their work.
+ */
+export function soleText(
+  index: DeclaredIndex,
+  key: string,
+  document: Document | undefined,
+): string | undefined {
+  if (isPaired(index)) return undefined;
+  const seen = documentFor(index, document);
+  const fields = fieldsOf(index);
+  const values: Scalar[] = [];
+  for (let place = 0; place < fields.length; place++) {
+    const field = fields[place];
+    const root = typeof field === "number" ? undefined : rootOf(field, seen);
+    if (root !== undefined && root.json.length > unpausedLengthMax) return undefined;
+    const found = valuesOf(field, withoutStamp(key), seen);
+    const value = found.length === 1 ? found[0] : null;
+    if (value === null) return undefined;
+    values.push(foldsOf(index)[place] ? folded(value) : value);
+  }
+  const scope = scopeOf(index, key);
+  return values.length === 1 ? valueText(scope, values[0]) : tupleText(scope, values.map(partOf));
 }
 
 /** Returns the text that stands for too many combinations. */
@@ -168,6 +196,20 @@ function* valuesByField(
     lists.push([...values]);
   }
   return lists;
+}
+
+/** Returns the start of all texts of a key. */
+function scopeOf(index: DeclaredIndex, key: string): string {
+  const segment = segmentOf(index, key);
+  return segment === undefined ? `${index.version}` : `${index.version}/${partOf(segment)}`;
+}
+
+function valueText(scope: string, value: Scalar): string {
+  return `${scope} ${typeof value} ${value}`;
+}
+
+function tupleText(scope: string, parts: readonly string[]): string {
+  return `${scope} tuple ${parts.join(" ")}`;
 }
 
 /** Spells a value so that a sequence of them is unambiguous. */

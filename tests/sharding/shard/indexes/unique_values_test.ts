@@ -8,7 +8,9 @@ import { createHash } from "node:crypto";
 import { shownResult } from "../../../../server/requests/access/gate.ts";
 import { restoreFolder } from "../../../../server/backup/restore/restored_folder.ts";
 import { claimsIn } from "../../../../sharding/shard/indexes/claims.ts";
-import { uniqueTexts } from "../../../../sharding/shard/indexes/unique_values.ts";
+import { queriedValueOf } from "../../../../sharding/shard/documents/whole_value.ts";
+import { soleText, uniqueTexts } from "../../../../sharding/shard/indexes/unique_values.ts";
+import { stampedKey } from "../../../../sharding/shard/model/key_codec.ts";
 import { declaredAt } from "../../../../sharding/shard/model/catalog_journal.ts";
 import {
   finishSteps,
@@ -165,6 +167,29 @@ Deno.test("no field is longer than a hash in the texts that an array multiplies"
   for (const b of ["x".repeat(43), "\x01".repeat(8), "\x01".repeat(128)]) {
     deepEqual(textOf(b), [`1 tuple 1 ${digest(b)} 2`]);
   }
+});
+
+Deno.test("soleText() agrees with uniqueTexts(), and leaves large documents to it", () => {
+  const parsed = (json: string) =>
+    queriedValueOf(new TextEncoder().encode(json), "application/json");
+  const scalars = ["-0", "1.5", "9007199254740993", "true", '"1"', '"\u00c9X"', `"${long}"`];
+  const others = ["null", "{}", "[]", "[7]", "[7,7]", "[7,8]", "[{},7]"];
+  const variants = [{}, { legacyRules: "doubles" }, { prefix: "ku/", tail: "/" }] as const;
+  const key = stampedKey("u/Ada/x", 5);
+  for (const fields of ["a", "nocase(a)", "a,b", "b,nocase(a)", "/3,a"]) {
+    for (const variant of variants) {
+      const index = { ...triple, fields, ...variant };
+      for (const a of [...scalars, ...others]) {
+        const document = parsed(`{"a":${a},"b":"B"}`);
+        const text = soleText(index, key, document);
+        if (text === undefined) ok(others.includes(a), a);
+        else deepEqual([text], finishSteps(uniqueTexts(index, key, document)));
+      }
+    }
+  }
+  const large = "x".repeat(5_000);
+  equal(soleText({ ...triple, fields: "a" }, key, documentOf({ a: 1, large })), undefined);
+  equal(soleText({ ...triple, fields: "." }, key, parsed(`"${large}"`)), undefined);
 });
 
 Deno.test("a restore makes the claims of combinations, and the index survives a restart", async () => {
