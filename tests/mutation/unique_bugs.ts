@@ -85,15 +85,15 @@ export const uniqueBugs: readonly PlantedBug[] = [
   {
     name: "unique: a step of a build takes one claim for two keys",
     file: claims,
-    find: "owners.has(name) || ",
+    find: "isTaken || ",
     replace: "",
     tests: inShard,
   },
   {
     name: "unique: a step of a build uses the claims of an earlier value",
     file: "sharding/shard/indexes/built_values.ts",
-    find: "known && isEqual(known.envelope, envelope)",
-    replace: "known && isEqual(envelope, envelope)",
+    find: "isEqual(known.envelope, envelope)",
+    replace: "isEqual(envelope, envelope)",
     tests: inShard,
   },
   {

@@ -20,8 +20,8 @@ import { coverageMark, UnknownFormatError } from "../../../storage/env/mod.ts";
 import { coversKey, endOfPrefix } from "../../../storage/mod.ts";
 import { indexOfVersion, isBeingBuilt } from "../model/declarations.ts";
 import { noKeys, skippedPerStep } from "./footprint.ts";
-import { addFreeClaims, readForBuild } from "../indexes/claims.ts";
-import type { Claimant } from "../model/claim_plan.ts";
+import { builtValueOf } from "../indexes/built_values.ts";
+import { hasFreeClaims, readForBuild, stepClaimCountMax, writeClaims } from "../indexes/claims.ts";
 import { indexValue, withIndex } from "../indexes/maintenance.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import type { CommandKind } from "./kind.ts";
@@ -85,7 +85,7 @@ export const build: CommandKind<Build> = {
     let { arrayFields } = index;
     let position = step.end;
     let sizeBytes = 0;
-    const owners = new Map<string, Claimant>();
+    let claimCount = 0;
     const range = { start: step.start, end: step.end, version };
     const cursor = store.cursor({ ...range, pauseAfterCount: skippedPerStep });
     try {
@@ -101,21 +101,24 @@ export const build: CommandKind<Build> = {
         const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
         sizeBytes += envelope.length;
         if (!coversKey(index, cursor.key)) continue;
+        let built = builtValueOf(index, key, envelope);
         if (step.takesClaims) {
-          const value = yield* readForBuild(index, key, envelope);
-          if (commit.isShared || !addFreeClaims(owners, value, commit)) {
+          built ??= yield* readForBuild(index, key, envelope);
+          claimCount += built.claims.length;
+          if (commit.isShared || claimCount > stepClaimCountMax || !hasFreeClaims(built, commit)) {
             markLostRace();
             position = cursor.key;
             break;
           }
+          // At once, so that a duplicate later in this step finds them taken.
+          writeClaims(built, commit);
         }
-        arrayFields |= indexValue(store, index, { key, envelope, version });
+        arrayFields |= indexValue(store, index, { key, envelope, version, known: built?.entries });
         yield;
       }
     } finally {
       cursor.close();
     }
-    yield* commit.claim(owners, version);
     const progress = position < endOfPrefix(index.prefix) || index.isUnique
       ? { position }
       : { position: "", wholeVersion: version };

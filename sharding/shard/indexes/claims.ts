@@ -36,16 +36,23 @@ import {
   mapInSteps,
   StepMeter,
   type Steps,
+  writePooled,
 } from "../../../storage/env/mod.ts";
-import { type Catalog, claimSpace, coversKey, type DeclaredIndex } from "../../../storage/mod.ts";
+import {
+  type Catalog,
+  claimSpace,
+  coversKey,
+  type DeclaredIndex,
+  EntryKind,
+} from "../../../storage/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { endOfBuild, isAtEnd, isBeingBuilt, isBuiltFor } from "../model/declarations.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
 import type { Document } from "../documents/fields.ts";
-import type { ReadStore, StoreValue } from "../model/replica_store.ts";
+import type { ReadStore, ReplicaStore, StoreValue } from "../model/replica_store.ts";
 import { type Claimant, claimantOf, type ClaimNote, keyOfClaimant } from "../model/claim_plan.ts";
 import { documentIn, fieldsOf } from "./entries.ts";
-import { type BuiltValue, builtValueOf, keepBuiltValue } from "./built_values.ts";
+import { type BuiltValue, builtValueOf, keepBuiltValue, needsClaim } from "./built_values.ts";
 import {
   combinationCountMax,
   findCombination,
@@ -135,34 +142,45 @@ export function* readForBuild(
   const known = builtValueOf(index, key, envelope);
   if (known !== undefined) return known;
   const document = documentIn(envelope);
-  const meter = new StepMeter();
-  const names = new Set<string>();
   const sole = soleText(index, key, document);
-  for (const text of sole === undefined ? yield* uniqueTexts(index, key, document) : [sole]) {
-    names.add(nameOf(text));
+  if (sole !== undefined) {
+    const claims = [claimTreeKey(nameOf(sole))];
+    return keepBuiltValue(index, { key, envelope, document, claims, claimSet: undefined });
+  }
+  const meter = new StepMeter();
+  const claimSet = new Set<string>();
+  for (const text of yield* uniqueTexts(index, key, document)) {
+    claimSet.add(claimTreeKey(nameOf(text)));
     if (meter.isDue()) yield;
   }
-  return keepBuiltValue(index, { key, envelope, document, names });
+  return keepBuiltValue(index, { key, envelope, document, claims: [...claimSet], claimSet });
 }
 
 /**
- * Adds the claims of a value to those that a step of a build takes. Returns false, and adds none, if one belongs to
- * another key or they are too many: only the command `claim` judges that.
+ * Tells whether a step of a build may take the claims of a value. It may not if one belongs to another key or stands
+ * for too many combinations: only the command `claim` judges that.
  */
-export function addFreeClaims(
-  owners: Map<string, Claimant>,
-  { index, key, names }: BuiltValue,
+export function hasFreeClaims(
+  { index, key, claims }: BuiltValue,
   { store, version }: Omit<ClaimState, "catalog">,
 ): boolean {
-  if (owners.size + names.size > stepClaimCountMax) return false;
-  for (const name of names) {
-    const found = store.get(claimTreeKey(name), version);
-    const isTaken = owners.has(name) || (found !== undefined && ownerIn(found) !== key);
-    if (isTaken || isOversized(index, name)) return false;
+  for (const treeKey of claims) {
+    const found = store.get(treeKey, version);
+    const isTaken = found !== undefined && ownerIn(found) !== key;
+    if (isTaken || isOversized(index, claimNameOf(treeKey))) return false;
   }
-  const claimant = claimantOf(key);
-  for (const name of names) owners.set(name, claimant);
   return true;
+}
+
+/** Gives the claims of a value to its key. */
+export function writeClaims(
+  { key, claims }: BuiltValue,
+  { store, version }: { readonly store: ReplicaStore; readonly version: number },
+): void {
+  const owner = writePooled((out) => out.latin1(claimantOf(key)));
+  for (const treeKey of claims) {
+    store.write(treeKey, version, EntryKind.value, owner, 0, owner.length);
+  }
 }
 
 function* heldOf(
@@ -207,6 +225,11 @@ export function isClaimName(key: string): boolean {
 /** Returns the tree key of a claim, as a flat string: the memtable compares it often. */
 export function claimTreeKey(name: string): string {
   return latin1Prepend(claimSpace, name, 0);
+}
+
+/** Returns the name in the tree key of a claim. */
+export function claimNameOf(treeKey: string): string {
+  return treeKey.slice(claimSpace.length);
 }
 
 function nameOf(text: string): string {
@@ -307,7 +330,7 @@ export class ClaimJudge {
       if (role === "taker" && needed.has(name + claimant)) continue;
       const found = role === "taker" ? this.#builtValueOf(claimant) : undefined;
       const built = found && (isSteps(found) ? yield* found : found);
-      const index = built?.names.has(name)
+      const index = built && needsClaim(built, claimTreeKey(name))
         ? built.index
         : (yield* this.#claimsAfter(keyOfClaimant(claimant, version))).get(name);
       if (role === "taker" && index !== undefined && isOversized(index, name)) {

@@ -14,8 +14,7 @@ import { treeKeyOf } from "../model/key_codec.ts";
 import type { Document } from "../documents/fields.ts";
 import type { ReplicaStore } from "../model/replica_store.ts";
 import { leaseOf, valueExpiry } from "../model/value.ts";
-import { builtValueOf } from "./built_values.ts";
-import { expandedIndexes, isCollapsed } from "./collapse.ts";
+import { expandedIndexes, isCollapsed, type KeyState } from "./collapse.ts";
 import {
   collapsedEntriesOf,
   documentIn,
@@ -87,14 +86,18 @@ export function indexWrite(store: ReplicaStore, catalog: Catalog, write: KeyWrit
   return changed;
 }
 
-/** Writes all entries of a key in one index. @returns The bits of the fields in which they differ. */
+/**
+ * Writes all entries of a key in one index. It parses the value unless they are `known`.
+ *
+ * @returns The bits of the fields in which they differ.
+ */
 export function indexValue(
   store: ReplicaStore,
   index: DeclaredIndex,
-  { key, envelope, version }: KeyWrite & { readonly envelope: Uint8Array },
+  { key, envelope, version, known }: KeyState & { readonly known?: KeyEntries },
 ): number {
   if (isCollapsed(store, index, { key, envelope, version })) return 0;
-  const entries = builtValueOf(index, key, envelope)?.entries ??
+  const entries = known ??
     entriesOf(index, key, documentIn(envelope));
   const value = entryValue(entries, valueExpiry(envelope, 0, envelope.length));
   for (const entry of entries.keys) {

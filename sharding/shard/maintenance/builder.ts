@@ -43,9 +43,9 @@ import type { Leader } from "../replica/leader.ts";
 import { pause, untilStopped } from "../model/pause.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 import type { Replica } from "../replica/replica.ts";
-import { type Claimant, claimantOf, type ClaimNote } from "../model/claim_plan.ts";
+import { claimantOf, type ClaimNote } from "../model/claim_plan.ts";
 import type { BuiltValue } from "../indexes/built_values.ts";
-import { addFreeClaims, readForBuild, stepClaimCountMax } from "../indexes/claims.ts";
+import { claimNameOf, hasFreeClaims, readForBuild, stepClaimCountMax } from "../indexes/claims.ts";
 import { probeIndexed } from "../indexes/collapse.ts";
 import { hasNamedField, isTextObject } from "../indexes/text_objects.ts";
 import { isFirstBuild } from "../model/catalog_journal.ts";
@@ -282,7 +282,7 @@ export class IndexBuilder {
           if (refusesText && isTextObject(key, envelope)) return { kind: "text_object", key };
           const value = finishSteps(readForBuild(index, key, envelope));
           values.push(value);
-          claimCount += value.names.size;
+          claimCount += value.claims.length;
         }
         cursor.next();
         while (task.isWaiting) {
@@ -307,12 +307,14 @@ export class IndexBuilder {
         end,
         ...bounds,
       } as const;
-      if (index.isUnique && await this.#areFree(values, task)) {
+      if (index.isUnique && claimCount <= stepClaimCountMax && await this.#areFree(values, task)) {
         return { ...step, takesClaims: true };
       }
-      for (const { key, names } of values) {
+      for (const { key, claims } of values) {
         const claimant = claimantOf(key);
-        for (const name of names) takers.push({ role: "taker", name, claimant });
+        for (const treeKey of claims) {
+          takers.push({ role: "taker", name: claimNameOf(treeKey), claimant });
+        }
       }
       return step;
     } finally {
@@ -356,14 +358,16 @@ export class IndexBuilder {
     return true;
   }
 
-  /** Tells whether a step can take the claims of some values itself. @throws {StorageError} */
+  /**
+   * Tells whether a step can take the claims of some values itself. If two of them share one, the step stops before
+   * the second, and the next call finds that claim taken. @throws {StorageError}
+   */
   async #areFree(values: readonly BuiltValue[], task: ReadTask): Promise<boolean> {
     const { replica, mark } = this.#config;
     if (replica.isShared || (mark?.version ?? 0) < claimingStepVersion) return false;
-    const owners = new Map<string, Claimant>();
     for (const value of values) {
       const isFree = task.lookup(() =>
-        addFreeClaims(owners, value, { store: replica.store, version: replica.lastVersion })
+        hasFreeClaims(value, { store: replica.store, version: replica.lastVersion })
       );
       if (!(isFree instanceof Promise ? await isFree : isFree)) return false;
       if (this.#stop.signal.aborted) return false;

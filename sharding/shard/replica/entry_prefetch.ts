@@ -34,7 +34,7 @@ import {
 import { treeKeysOfImport } from "../commands/import.ts";
 import type { Locks } from "../commands/locks.ts";
 import { recordKeysOf } from "../commands/round.ts";
-import { addFreeClaims, mayClaim, readForBuild } from "../indexes/claims.ts";
+import { hasFreeClaims, mayClaim, readForBuild } from "../indexes/claims.ts";
 import { probeIndexed } from "../indexes/collapse.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import { Foresight, type TriedReplica } from "./foresight.ts";
@@ -181,7 +181,7 @@ export class ReplicaPrefetch implements EntryPrefetch {
             const envelope = loadsClaims ? store.get(treeKey, version)?.bytes : undefined;
             if (envelope === undefined || built.length === 0) return;
             const value = finishSteps(readForBuild(built[0], key, envelope));
-            addFreeClaims(new Map(), value, { store, version });
+            hasFreeClaims(value, { store, version });
           });
         }
         break;

@@ -8,7 +8,12 @@ import {
   partFootprint,
 } from "../../../../sharding/shard/commands/part.ts";
 import { probe } from "../../../../sharding/shard/commands/footprint.ts";
-import { ClaimJudge, claimsIn, readForBuild } from "../../../../sharding/shard/indexes/claims.ts";
+import {
+  ClaimJudge,
+  claimsIn,
+  readForBuild,
+  stepClaimCountMax,
+} from "../../../../sharding/shard/indexes/claims.ts";
 import { entryShareOf } from "../../../../sharding/shard/commands/load.ts";
 import { catalogOf } from "../../../../sharding/shard/model/catalog_journal.ts";
 import { ByteReader, finishSteps } from "../../../../storage/env/mod.ts";
@@ -161,6 +166,34 @@ Deno.test("A step of a build takes free claims, and stops before a duplicate", (
     shard.step({ ...shard.nextStep(9), takesClaims: true });
     deepEqual([shard.owners, shard.declared.position], [["u/a", "u/b", "u/b"], "ku/c"]);
   }
+});
+
+Deno.test("A step of a build stops before the key with which it would take too many claims", () => {
+  const shard = new UniqueShard();
+  const values = { a: numbersTo(stepClaimCountMax - 1), b: "b", c: "c" };
+  for (const [name, value] of Object.entries(values)) shard.run(putUser(name, value));
+  shard.run(createUnique);
+  shard.step({ ...shard.nextStep(9), takesClaims: true });
+  deepEqual([shard.owners.length, shard.declared.position], [stepClaimCountMax, "ku/c"]);
+});
+
+Deno.test("readForBuild() keeps the last value of each key, in whatever order they come", () => {
+  const shard = new UniqueShard();
+  shard.run(createUnique);
+  const write = (name: string, value: number) => {
+    shard.run(putUser(name, value));
+    const { store, lastVersion } = shard.replica;
+    return {
+      key: `u/${name}`,
+      envelope: store.get(`ku/${name}`, lastVersion)?.bytes ?? new Uint8Array(),
+    };
+  };
+  const writes = [..."cdacb"].map(write);
+  const read = ({ key, envelope }: typeof writes[number]) =>
+    finishSteps(readForBuild(shard.declared, key, envelope));
+  const values = writes.map(read);
+  for (const at of [1, 2, 3, 4]) equal(read(writes[at]), values[at]);
+  equal(new Set(values.flatMap(({ claims }) => claims)).size, writes.length);
 });
 
 Deno.test("A step of a build does not use what it has read of a value that has changed", () => {
