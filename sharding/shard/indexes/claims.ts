@@ -157,13 +157,14 @@ export function* readForBuild(
 }
 
 /**
- * Tells whether a step of a build may take the claims of a value. It may not if one belongs to another key or stands
- * for too many combinations: only the command `claim` judges that.
+ * Tells whether a step of a build may take the claims of a value. It may not if they are too many, or if one belongs to
+ * another key or stands for too many combinations: only the command `claim` judges that.
  */
 export function hasFreeClaims(
   { index, key, claims }: BuiltValue,
   { store, version }: Omit<ClaimState, "catalog">,
 ): boolean {
+  if (claims.length > stepClaimCountMax) return false;
   for (const treeKey of claims) {
     const found = store.get(treeKey, version);
     const isTaken = found !== undefined && ownerIn(found) !== key;

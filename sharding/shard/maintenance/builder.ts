@@ -358,13 +358,12 @@ export class IndexBuilder {
     return true;
   }
 
-  /**
-   * Tells whether a step can take the claims of some values itself. If two of them share one, the step stops before
-   * the second, and the next call finds that claim taken. @throws {StorageError}
-   */
+  /** Tells whether a step can take the claims of some values itself. @throws {StorageError} */
   async #areFree(values: readonly BuiltValue[], task: ReadTask): Promise<boolean> {
     const { replica, mark } = this.#config;
     if (replica.isShared || (mark?.version ?? 0) < claimingStepVersion) return false;
+    const claims = values.flatMap(({ claims }) => claims).sort();
+    if (claims.some((one, at) => one === claims[at + 1])) return false;
     for (const value of values) {
       const isFree = task.lookup(() =>
         hasFreeClaims(value, { store: replica.store, version: replica.lastVersion })

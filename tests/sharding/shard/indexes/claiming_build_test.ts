@@ -73,3 +73,19 @@ for (const [about, interrupt] of Object.entries(interruptions)) {
     deepEqual((await builtIndex(duplicated)).clash?.toSorted(), ["u/1", "u/last"]);
   });
 }
+
+Deno.test("Duplicates within one step fail a build, with the same keys at every cluster version", async () => {
+  const clashes = [];
+  for (const protocolVersion of [19, 20]) {
+    await using cluster = ArchivedCluster.closed(names, {});
+    await cluster.start(names.map((name) => [name, undefined]), {
+      isArchiving: false,
+      protocolVersion,
+    });
+    await cluster.run(3_000);
+    await expectAll(cluster, [[setUsers({ a: 1, b: 2, c: 1, d: 3 })], [createUnique]]);
+    clashes.push((await builtIndex(cluster)).clash);
+  }
+  deepEqual(clashes[0]?.toSorted(), ["u/a", "u/c"]);
+  deepEqual(clashes[1], clashes[0]);
+});
