@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { isPlain } from "../arguments/rules.ts";
 import type { Connection } from "../connection/connection.ts";
 import { isObject } from "../documents/documents.ts";
 import { documentOf } from "../documents/mutations.ts";
@@ -180,7 +181,7 @@ async function adaptedJsonOf(
 
 /** Returns a merge patch with the output's values. A field that the schema strips is left out. */
 function adaptedMerge(patch: unknown, output: unknown): unknown {
-  if (!isObject(patch) || !isObject(output) || output instanceof Date) return output;
+  if (!isObject(patch) || !isPlain(output)) return output;
   return Object.fromEntries(
     Object.entries(patch).flatMap(([name, given]) => {
       const value = find(output, [name]);

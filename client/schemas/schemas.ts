@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { isPlain } from "../arguments/rules.ts";
 import { AnkyloError } from "../core/errors.ts";
 import type { SchemaResult, StandardSchemaV1 } from "../types.ts";
 
@@ -66,23 +67,45 @@ export async function outputOf(
   }
 }
 
-/** Compares values as JSON would store them: the order of fields and undefined fields do not count. */
+/**
+ * Returns true if two values are known to be the same. The order of fields and undefined fields do not count.
+ *
+ * Only plain objects, arrays, dates and bytes are compared by content. Any other object can hide its content, as a
+ * `Set` or a private field does, so it equals only itself. Callers then keep the input, which loses nothing.
+ */
 export function isSameValue(left: unknown, right: unknown): boolean {
+  if (left === right) return true;
   if (typeof left !== "object" || typeof right !== "object" || !left || !right) {
     const isNumeric = [left, right].every((one) => /^(number|bigint)$/.test(typeof one));
-    return isNumeric ? `${left}` === `${right}` : left === right;
+    return isNumeric && `${left}` === `${right}`;
   }
-  const { toString } = Object.prototype;
-  if (toString.call(left) !== toString.call(right)) return false;
-  // Under Jest, a cloned date is not an instance of the global `Date`.
-  if (toString.call(left) === "[object Date]") return +left === +(right as Date);
-  if (left instanceof Uint8Array) {
-    const bytes = right as Uint8Array;
-    return left.length === bytes.length && left.every((byte, at) => byte === bytes[at]);
+  const kind = kindOf(left);
+  if (kind === undefined || kind !== kindOf(right)) return false;
+  if (kind === "date") return +left === +right;
+  if (kind === "bytes") {
+    const [own, others] = [left, right] as Uint8Array[];
+    return own.length === others.length && own.every((byte, at) => byte === others[at]);
   }
-  const [own, others] = [left, right].map((one) =>
-    new Map(Object.entries(one).filter(([, member]) => member !== undefined))
-  );
+  const [own, others] = [fieldsOf(left), fieldsOf(right)];
   return own.size === others.size &&
     [...own].every(([name, member]) => isSameValue(member, others.get(name)));
+}
+
+/** Classifies an object whose content can be compared. `instanceof` would miss one of another realm, as under Jest. */
+function kindOf(value: object): "object" | "array" | "date" | "bytes" | undefined {
+  if (isPlain(value)) return "object";
+  if (Array.isArray(value)) return value.constructor?.name === "Array" ? "array" : undefined;
+  const tag = Object.prototype.toString.call(value);
+  if (tag === "[object Date]") return "date";
+  return tag === "[object Uint8Array]" ? "bytes" : undefined;
+}
+
+/** Returns the defined fields of an object, including those that JSON skips. */
+function fieldsOf(value: object): Map<string | symbol, unknown> {
+  const fields = new Map<string | symbol, unknown>();
+  for (const name of Reflect.ownKeys(value)) {
+    const member: unknown = Reflect.get(value, name);
+    if (member !== undefined) fields.set(name, member);
+  }
+  return fields;
 }

@@ -1,7 +1,9 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { runInNewContext } from "node:vm";
 import { z } from "zod";
 import { memory } from "../../../client/memory.ts";
 import { type AnkyloError, connect, keys, type Warning } from "../../../client/mod.ts";
+import { isSameValue } from "../../../client/schemas/schemas.ts";
 import { withClient } from "../real_client.ts";
 import { recorded } from "../stand_ins.ts";
 import { patient } from "../stand_ins.ts";
@@ -112,6 +114,90 @@ Deno.test("a patch stays as it is if the schema moves its values", async () => {
   await db.set(sorted("1"), ["b"]);
   await db.patch(sorted("1"), [{ op: "add", path: "/-", value: "a" }]);
   deepEqual([await db.get("k/1"), db.codes()], [["b", "a"], ["schema_output_not_stored"]]);
+});
+
+class Hidden {
+  readonly #content: unknown;
+
+  constructor(content: unknown) {
+    this.#content = content;
+  }
+
+  get content(): unknown {
+    return this.#content;
+  }
+}
+
+/** Outputs whose enumerable fields do not show their content. */
+const containers: Record<string, (all: string[]) => unknown> = {
+  set: (all) => new Set(all),
+  map: (all) => new Map(all.entries()),
+  url: (all) => new URL(`a:${all}`),
+  pattern: (all) => new RegExp(all.join("|")),
+  duration: (all) => Temporal.Duration.from({ days: all.length }),
+  "private field": (all) => new Hidden(all),
+  "symbol field": (all) => ({ [Symbol.for("content")]: all }),
+  "set of another realm": runInNewContext("(all) => new Set(all)"),
+};
+
+for (const [name, contain] of Object.entries(containers)) {
+  Deno.test(`no write is lost in a field that the schema turns into a ${name}`, async () => {
+    await using db = open();
+    const record = z.record(z.string(), z.number()).transform((all) => contain(Object.keys(all)));
+    const post = keys("post/", z.object({ tags: z.array(z.string()).transform(contain) }))("1");
+    const poll = keys("poll/", z.object({ votes: record }))("1");
+    await db.set(post, { tags: ["a"] });
+    await db.patch(post, [{ op: "add", path: "/tags/-", value: "b" }]);
+    await db.atomic().patch(post, [{ op: "replace", path: "/tags/0", value: "c" }]).commit();
+    deepEqual(await db.get("post/1"), { tags: ["c", "b"] });
+    await db.merge(poll, { votes: { a: 1 } }, { upsert: true });
+    await db.merge(poll, { votes: { b: 2 } });
+    await db.transaction((tx) => void tx.merge(poll, { votes: { a: null, c: 3 } }));
+    deepEqual(await db.get("poll/1"), { votes: { b: 2, c: 3 } });
+    deepEqual(new Set(db.codes()), new Set(["schema_output_not_stored"]));
+  });
+}
+
+Deno.test("beside a set, a merge stores its input as set() does; beside a date, the output", async () => {
+  await using db = open();
+  const email = z.string().toLowerCase();
+  const tags = z.array(z.string()).transform((all) => new Set(all));
+  const tagged = keys("tagged/", z.object({ email, tags }))("1");
+  const dated = keys("dated/", z.object({ email, at: z.coerce.date() }))("1");
+  await db.set(tagged, { email: "A", tags: [] });
+  deepEqual(await db.get("tagged/1"), { email: "A", tags: [] });
+  await db.set(dated, { email: "A", at: 0 });
+  await db.merge(tagged, { email: "B" });
+  await db.merge(dated, { email: "B" });
+  deepEqual(await db.get("tagged/1"), { email: "B", tags: [] });
+  deepEqual(await db.get("dated/1"), { email: "b", at: 0 });
+});
+
+Deno.test("arithmetic warns if the schema makes an instance of a class", async () => {
+  class Item {
+    stock = 0;
+  }
+  await using db = open();
+  const schema = z.object({ stock: z.number() }).transform((one) => Object.assign(new Item(), one));
+  equal(await db.add(keys("item/", schema)("1"), 1, { field: "stock" }), 1);
+  deepEqual(db.codes(), ["schema_output_not_stored"]);
+});
+
+Deno.test("data, dates and bytes compare by content in any realm, other objects by identity", () => {
+  const source = (n: number) => `[{ n: ${n} }, [${n}], new Date(${n}), Uint8Array.of(${n})]`;
+  const own = [{ n: 1, absent: undefined }, [1], new Date(1), Uint8Array.of(1)];
+  const [same, other] = [1, 2].map((n): unknown[] => runInNewContext(source(n)));
+  for (const [at, value] of own.entries()) {
+    deepEqual([isSameValue(value, same[at]), isSameValue(same[at], value)], [true, true]);
+    deepEqual([isSameValue(value, other[at]), isSameValue(other[at], value)], [false, false]);
+  }
+  const hidden = new Hidden(1);
+  deepEqual([hidden, new Hidden(2), {}].map((one) => isSameValue(one, hidden)), [
+    true,
+    false,
+    false,
+  ]);
+  equal(isSameValue([], {}), false);
 });
 
 Deno.test("a patch may not break a valid document, but may repair an old one in steps", async () => {
