@@ -1,9 +1,10 @@
 /**
- * For every kind of value, the server's comparisons, order and totals are JavaScript's, or the call fails.
+ * For every kind of value, the server's comparisons, order and groups are JavaScript's, and its sums are exact in
+ * decimal, or the call fails.
  *
  * @module
  */
-import { deepEqual, equal, rejects } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import type { AnkyloError, Client, Condition } from "../../../client/mod.ts";
 import * as fc from "../../support/fast_check.ts";
@@ -36,7 +37,11 @@ const writes: readonly ((db: Client, key: string, document: object) => Promise<u
 const kinds: Record<string, fc.Arbitrary<Scalar>> = {
   booleans: fc.boolean(),
   strings: fc.string({ maxLength: 3, unit: fc.constantFrom(...'019.-,"\\ é\uffff😀') }),
-  doubles: fc.double({ noNaN: true, min: -1e15, max: 1e15 }),
+  doubles: fc.oneof(
+    fc.double({ noNaN: true, min: -1e15, max: 1e15 }),
+    // Binary addition rounds these visibly, as in 0.1 + 0.2.
+    fc.integer({ min: -999, max: 999 }).map((cents) => cents / 100),
+  ),
   integers: fc.oneof(
     fc.integer({ min: -20, max: 200 }),
     fc.bigInt(-3n, 3n).map((one) => 2n ** 53n + one),
@@ -52,6 +57,49 @@ function compare(left: Scalar, right: Scalar): number {
 }
 
 const operators = { "=": [0], "!=": [-1, 1], "<": [-1], "<=": [-1, 0], ">": [1], ">=": [0, 1] };
+
+/** Enough decimal places for the digits of any double, and to round a quotient correctly. */
+const placeCount = 1_100;
+const unit = 10n ** BigInt(placeCount);
+
+/** Returns the digits that JSON has for a number, in multiples of 1 / `unit`. */
+function scaled(number: Scalar): bigint {
+  const [mantissa, power = "0"] = `${number}`.split("e");
+  const [whole, fraction = ""] = mantissa.split(".");
+  return BigInt(whole + fraction) * 10n ** BigInt(placeCount + Number(power) - fraction.length);
+}
+
+/** Asserts that a total is the double nearest to `sum / count`, or beyond 2^53 the nearest integer. */
+function assertRounded(total: Scalar | null, sum: bigint, count: number): void {
+  const exact = sum / BigInt(count);
+  const isWithin = (value: bigint, limit: bigint) => -limit <= value && value <= limit;
+  const nearest = Number(`${exact}e-${placeCount}`);
+  const isRight = total !== null && (
+    isWithin(exact, 2n ** 53n * unit)
+      ? compare(total, nearest) === 0
+      : typeof total === "bigint" && isWithin(total * unit - exact, unit / 2n)
+  );
+  ok(isRight, `${total} is not the rounded value of ${exact}e-${placeCount}`);
+}
+
+type Kind = "min" | "max" | "sum" | "avg";
+type Measured = { readonly count: number } & Record<Kind, Record<string, Scalar | null>>;
+
+/** Asserts the count and the totals of one field. */
+function assertTotals(totals: Measured, field: string, values: readonly Scalar[]): void {
+  const { count, min, max, sum, avg } = totals;
+  equal(count, values.length);
+  const sorted = values.toSorted(compare);
+  if (typeof sorted[0] !== "boolean") {
+    for (const [found, wanted] of [[min[field], sorted[0]], [max[field], sorted[count - 1]]]) {
+      ok(found !== null && wanted !== null && compare(found, wanted) === 0, `${found}, ${wanted}`);
+    }
+  }
+  if (typeof sorted[0] === "boolean" || typeof sorted[0] === "string") return;
+  const exact = values.reduce<bigint>((all, value) => all + scaled(value), 0n);
+  assertRounded(sum[field], exact, 1);
+  assertRounded(avg[field], exact, count);
+}
 
 async function holds(db: Client, key: string, condition: Condition): Promise<boolean> {
   try {
@@ -74,7 +122,9 @@ for (const [kind, arbitrary] of Object.entries(kinds)) {
           const range = { prefix: `${round++}/` };
           const rows = drawn.map(([value], at) => ({ key: range.prefix + at, value }));
           await Promise.all(
-            drawn.map(([value, write], at) => write(db, rows[at].key, wrap(value))),
+            drawn.map(([value, write], at) =>
+              write(db, rows[at].key, { ...wrap(value), half: at % 2 })
+            ),
           );
           const keysOf = (some: readonly { key: string }[]) => some.map(({ key }) => key);
           const [first, second] = rows;
@@ -93,19 +143,22 @@ for (const [kind, arbitrary] of Object.entries(kinds)) {
           deepEqual(keysOf(await db.list(range, { order: [field] }).toArray()), keysOf(sorted));
           const rest = db.list(range, { order: [field], after: [first.value, first.key] });
           deepEqual(keysOf(await rest.toArray()), keysOf(sorted.slice(sorted.indexOf(first) + 1)));
-          if (kind === "booleans") return;
-          const { min, max, sum } = await db.totals(range, {
-            min: [field],
-            max: [field],
-            sum: [field],
-          });
-          equal(compare(min[field] ?? false, sorted[0].value), 0);
-          equal(compare(max[field] ?? false, sorted[rows.length - 1].value), 0);
-          if (kind !== "integers") return;
-          equal(
-            BigInt(sum[field] ?? NaN),
-            rows.reduce((all, { value }) => all + BigInt(value), 0n),
-          );
+          const measures = { min: [field], max: [field], sum: [field], avg: [field] };
+          const [totals, halves, groups] = await Promise.all([
+            db.totals(range, measures),
+            db.group(range, "half", measures),
+            db.group(range, field),
+          ]);
+          const values = rows.map(({ value }) => value);
+          assertTotals(totals, field, values);
+          deepEqual(halves.map(({ value }) => value), [0, 1]);
+          for (const half of halves) {
+            assertTotals(half, field, values.filter((_, at) => at % 2 === half.value));
+          }
+          // Each distinct value has one group, and the groups are in order.
+          const members = groups.flatMap(({ value, count }) => Array<unknown>(count).fill(value));
+          deepEqual(members.map(String), sorted.map(({ value }) => String(value)));
+          equal(groups.length, new Set(values.map(String)).size);
         },
       );
       await fc.assert(property, { numRuns: isSweep ? 200 : 6 });
