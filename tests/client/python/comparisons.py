@@ -80,6 +80,11 @@ class Plain:
     v: object
 
 
+@pydantic.dataclasses.dataclass
+class Validated:
+    inner: Any = pydantic.Field(alias="v")
+
+
 class Loose(pydantic.BaseModel):
     inner: Any = pydantic.Field(alias="v")
 
@@ -91,6 +96,7 @@ def nestings(kind):
         (lambda one: {"v": one}, ["v"]),
         (lambda one: (None, one), ["1"]),
         (Plain, ["v"]),
+        (lambda one: Validated(v=one), ["v"]),
         (lambda one: Loose(v=one), ["v"]),
     ], [(lambda one: typed(v=one), ["v"]), (pydantic.RootModel[kind], []), (lambda one: one, [])]
 
@@ -169,6 +175,12 @@ def calls(prefix, field, values):
         expected = total if total.denominator == 1 and type(value) is not float else float(total)
         yield "totals", lambda db: db.totals(prefix, sum=field).sum[field], expected
 
+        def is_average(db):
+            found = db.totals(prefix, avg=field).avg[field]
+            return float(found) == float(total / len(values))
+
+        yield "totals", is_average, True
+
 
 def connect():
     return ankylo.Client(URL, token=TOKEN, timeout=PATIENCE, encode=ankylo.to_json)
@@ -176,7 +188,8 @@ def connect():
 
 def check(prefix, kind):
     generate, required = TYPES[kind]
-    values = {f"{prefix}{number}": generate() for number in range(6)}
+    # With over 20 values, the client's first request shows only some of the texts.
+    values = {f"{prefix}{number:02}": generate() for number in range(draw.choice([6, 6, 50]))}
     document, field = document_maker(kind)
     try:
         with connect() as db:

@@ -2,7 +2,7 @@
 
 import os
 import subprocess
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from enum import Enum
 from ipaddress import ip_address
@@ -80,6 +80,33 @@ class Comparisons(NodeTest):
                 self.assertRaises(InvalidError, db.page, self.prefix, where=where, order="absent")
         db = self.store(["2030-01-01T00:00:00Z", noon])
         self.assertEqual(len(db.page(self.prefix, order="n").entries), 2)
+
+    def test_a_date_or_time_is_compared_only_with_text_in_its_own_format(self):
+        noon, key = datetime(2030, 1, 2, 12, tzinfo=timezone.utc), f"{self.prefix}000"
+        operands = [noon, noon.date(), noon.time()]
+        others = [noon.replace(tzinfo=None), noon.timetz(), "12:00", "2030-01-02 12:00"]
+        others += ["2030-01-02T12:00:00.000Z", "2030-01-02T12:30:00+0100"]
+        for stored in operands + others:
+            db = self.store([stored])
+            for operand in operands:
+                where = [("n", "<=", operand)]
+                for call in (
+                    lambda db, where: db.count(self.prefix, where=where),
+                    lambda db, where: db.page(self.prefix, where=where, order="absent").entries,
+                    lambda db, where: db.atomic().check_value(key, where).commit(),
+                    lambda db, where: db.page(self.prefix, order="n", after=[where[0][2], "!"]),
+                    lambda db, where: db.page(
+                        self.prefix, order="a,-n", after=[None, where[0][2], "!"]
+                    ),
+                ):
+                    if operand is stored:
+                        self.assertTrue(call(db, where))
+                    else:
+                        self.assertRaisesRegex(InvalidError, "holds text", call, db, where)
+        day = [("n", "^=", date(2030, 1, 2))]
+        self.assertEqual(self.store([noon, noon + timedelta(1)]).count(self.prefix, where=day), 1)
+        db = self.store(["2030-01-02T12:30:00+0100", "2030-01-02T12:00:00+0000"])
+        self.assertRaises(InvalidError, db.page, self.prefix, order="n")
 
     def test_groups_fail_only_if_they_split_a_value(self):
         noon = datetime(2030, 1, 2, 12, tzinfo=timezone.utc)
@@ -201,6 +228,54 @@ class Comparisons(NodeTest):
         expected = [dict.fromkeys(["at", "extra", "end"], "2030-01-02T00:00:00.000000+00:00")]
         self.assertEqual(output_of(program, python=FULL_PYTHON), str(expected))
 
+    def test_a_pydantic_dataclass_has_one_encoding_and_so_has_a_time_from_isoformat(self):
+        program = """
+            import datetime as dt, decimal, typing, ankylo, pydantic
+
+            cents = pydantic.PlainSerializer(lambda amount: int(amount * 100))
+            iso = pydantic.PlainSerializer(dt.datetime.isoformat, when_used="json")
+
+            @pydantic.dataclasses.dataclass(frozen=True)
+            class Line:
+                price: typing.Annotated[decimal.Decimal, cents] = pydantic.Field(alias="unitPrice")
+                time: typing.Annotated[dt.datetime, iso] = pydantic.Field(alias="at")
+                note: str = pydantic.Field("private", exclude=True)
+
+            db = connect(encode=ankylo.to_json)
+            for at in ("2030-01-02T00:00Z", "2030-01-02T01:00+01:00"):
+                line = Line(unitPrice="9.90", at=at)
+                models = [pydantic.RootModel[kind[Line]]([line]) for kind in (list, set)]
+                for value in ([line], *models):
+                    db.set("pydantic dataclass", value)
+                    print(db.get("pydantic dataclass"))
+        """
+        expected = str([{"unitPrice": 990, "at": "2030-01-02T00:00:00.000000+00:00"}])
+        self.assertEqual(output_of(program, python=FULL_PYTHON).splitlines(), [expected] * 6)
+
+    def test_a_merge_overwrites_no_field_with_a_models_default(self):
+        program = """
+            import ankylo, pydantic
+
+            class Update(pydantic.BaseModel):
+                name: str | None = None
+                role: str = pydantic.Field("user", alias="Role")
+
+            db, key = connect(encode=ankylo.to_json), "merged model"
+            db.set(key, {"name": "a", "Role": "admin"})
+            for changes in (Update(name="b"), Update(Role="guest")):
+                try:
+                    db.merge(key, changes)
+                except ankylo.InvalidError:
+                    print(*db.get(key).values())
+            partial = connect(encode=lambda one: one.model_dump(exclude_unset=True))
+            partial.merge(key, Update(name="b"))
+            print(*db.get(key).values())
+            db.merge(key, Update(name=None, Role="guest"))
+            print(*db.get(key).values())
+        """
+        expected = ["a admin", "a admin", "b admin", "guest"]
+        self.assertEqual(output_of(program, python=FULL_PYTHON).splitlines(), expected)
+
     def test_the_text_of_a_programs_own_function_is_checked_too(self):
         db, address = self.connect(encode=str), ip_address("10.0.0.9")
         noon = datetime(2030, 1, 2, 12, tzinfo=timezone.utc)
@@ -239,14 +314,24 @@ class Comparisons(NodeTest):
             db.set("old format/1", {"at": "2030-01-02T01:00:00+01:00"})
             for entry in db.list("old format/"):
                 old = Old.model_validate(entry.value)
-                db.set(entry.key, old, if_version=entry.version, keep_ttl=True)
+                db.merge(entry.key, {"at": old.at}, if_version=entry.version)
             print(db.count("old format/", where=[("at", "=", at)]))
         """
         self.assertEqual(output_of(program, python=FULL_PYTHON), "1\nrefused\n1")
 
     def test_a_value_beyond_the_limits_of_its_encoding_is_rejected(self):
-        db = self.connect(encode=ankylo.to_json)
-        for value in (datetime.min.replace(tzinfo=timezone(timedelta(hours=1))), 10**5000):
+        class Region(tzinfo):
+            def utcoffset(self, day):
+                return day and timedelta(hours=1)
+
+        db, earliest = self.connect(encode=ankylo.to_json), datetime.min.replace(tzinfo=Region())
+        for value in (
+            earliest,
+            time(9, tzinfo=Region()),
+            Decimal("sNaN"),
+            Decimal("NaN1"),
+            10**5000,
+        ):
             self.assertRaises(InvalidError, db.set, self.key, [value])
             self.assertRaises(InvalidError, db.count, self.key, where=[("n", "=", value)])
             self.assertRaises(InvalidError, db.page, self.key, order="n", after=[value, "k"])

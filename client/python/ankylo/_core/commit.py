@@ -17,6 +17,7 @@ from .connection import Connection
 from .delivery import Delivery, Job
 from .errors import AnkyloError, GoneError, InvalidError, UnavailableError
 from .failures import kind_of, traits_of
+from .models import defaulted_names
 from .queues import JobState
 from .text_fields import Selection, holds_wrongly, uses_of
 from .values import Codec, Condition
@@ -202,6 +203,11 @@ class Writes:
         fields = self._codec.field(changes) | options
         if not isinstance(fields.get("value"), dict):
             raise InvalidError("Invalid changes: expected a dictionary. Use set() or patch()")
+        if defaulted := defaulted_names(changes) & fields["value"].keys():
+            raise InvalidError(
+                f"Invalid changes: the model's default would overwrite {min(defaulted)!r}. Pass "
+                "model_dump(by_alias=True, exclude_unset=True), or use set()"
+            )
         return self._if_version(key, if_version)._mutate(op="merge", key=text(key), **fields)
 
     def patch(

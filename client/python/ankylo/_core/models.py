@@ -10,9 +10,10 @@ import importlib
 import math
 from collections import deque
 from collections.abc import Iterator, Mapping
-from datetime import date, time
+from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum
+from functools import partial
 from typing import Any
 from uuid import UUID
 
@@ -21,13 +22,23 @@ _SHARED_TYPES = (date, time, Decimal, UUID, Enum)
 
 
 def fields_of(model: Any) -> Any:
-    dumped = model.model_dump(mode="json", by_alias=True)
+    """Return the fields of a model or of a pydantic dataclass."""
+    dump = getattr(model, "model_dump", None)
+    dump = dump or partial(model.__pydantic_serializer__.to_python, model)
+    dumped = dump(mode="json", by_alias=True)
     try:
-        original = model.model_dump(by_alias=True)
+        original = dump(by_alias=True)
     except TypeError:
         # A set of models cannot be dumped as a set of dictionaries.
         original = _taken_apart(model)
     return _restored(original, dumped)
+
+
+def defaulted_names(model: Any) -> set[str]:
+    """Return the names and aliases of the fields that a program has not set, if it is a model."""
+    fields = getattr(type(model), "model_fields", {})
+    unset = [name for name in fields if name not in model.model_fields_set]
+    return {*unset, *(fields[name].serialization_alias or name for name in unset)}
 
 
 def _restored(original: Any, dumped: Any) -> Any:
@@ -50,6 +61,9 @@ def _restored(original: Any, dumped: Any) -> Any:
         return original
     is_shared = isinstance(original, _SHARED_TYPES) and dumped is not None
     if is_shared and dumped == _default_form(original):
+        return original
+    # A serializer that calls isoformat() has pydantic's own result in every zone but UTC.
+    if isinstance(original, datetime) and dumped == original.isoformat():
         return original
     if hasattr(original, "get_secret_value") and dumped in (str(original), _MASK):
         return original
@@ -74,7 +88,11 @@ def _members_of(source: Any) -> Mapping[str, object] | None:
             members[one.alias or name] = getattr(source, name)
         return {**members, **(source.model_extra or {})}
     if dataclasses.is_dataclass(source):
-        return {one.name: getattr(source, one.name) for one in dataclasses.fields(source)}
+        members = {one.name: getattr(source, one.name) for one in dataclasses.fields(source)}
+        aliases = getattr(source, "__pydantic_fields__", {}).items()
+        return members | {
+            one.serialization_alias or name: members.get(name) for name, one in aliases
+        }
     return source if isinstance(source, Mapping) else None
 
 

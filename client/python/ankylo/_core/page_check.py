@@ -54,7 +54,7 @@ async def require_in_order(
     extent = _until(names, last)
     await replace(page, extent=extent).require(one for one in numbers if one[1] not in fields)
     # Every time is text, so reading them in the page's order could sort the whole range.
-    for time in dict.fromkeys(one for one in uses if one[0] == "time"):
+    for time in dict.fromkeys(one for one in uses if one[0] != "number"):
         since: list[Condition] = [(fields[0], _signs(names[0])[1] + "=", one) for one in first[:1]]
         if since and not last and time[1] != fields[0]:
             # Entries without the first field sort last, and meet no comparison.

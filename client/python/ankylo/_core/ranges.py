@@ -9,7 +9,7 @@ from .call import Limits, Request, send
 from .connection import Connection
 from .errors import GoneError, InvalidError
 from .page_check import require_in_key_order, require_in_order, sort_values
-from .text_fields import Selection, Use, uses_of
+from .text_fields import Selection, Use, uses_in_position, uses_of
 from .values import Codec, Condition, Entry, Position
 from .wire import (
     Json,
@@ -147,6 +147,9 @@ class Query:
             if self.order:
                 after = None if self.after is None else codec.position(self.after)
                 await require_in_order(whole, uses, span, order=self.order, after=after)
+                if not start:
+                    # A position in another format would hide the entries that it has skipped.
+                    await whole.require(uses_in_position(self.order, self.after))
             else:
                 await require_in_key_order(whole, uses, span, reverse=self.reverse)
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import datetime, time
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from ipaddress import ip_interface
 from itertools import chain, pairwise
@@ -21,20 +21,21 @@ from .call import Limits, Request, send
 from .connection import Connection
 from .errors import InvalidError
 from .failures import has_code
-from .values import Codec, Condition
-from .wire import Json, path_of, time_of
+from .values import Codec, Condition, Position
+from .wire import Json, path_of, split_fields, time_of
 
-Use = Literal["order", "number", "time"]
-"""A sort or extreme; a sum or a condition with a number; a condition with a datetime."""
+Use = Literal["order", "number", "datetime", "date", "time"]
+"""A sort or extreme; a sum or a condition with a number; a comparison with one of those types."""
 
 _SAMPLE_COUNT = 20
 _NUMERAL_PAGE_COUNT = 1000
 _NUMBER = re.compile(r"-?([0-9]+([./][0-9]+)?(E[+-][0-9]+)?|Infinity|NaN)")
 _DURATION = re.compile(r"-?P(?=.*[0-9])([0-9]+Y)?([0-9]+D)?(T([0-9.]+[HMS])+)?")
 _CLOCK = r"\d\d:\d\d:\d\d(\.\d+)?"
-_OFFSET = r"[+-]\d\d:\d\d(:\d\d)?"
+_OFFSET = r"[+-]\d\d:?\d\d(:\d\d)?"
 _DATETIME = re.compile(rf"\d{{4}}-\d\d-\d\d[T ]{_CLOCK}(Z|{_OFFSET})?")
-_LOCAL_TIME = re.compile(rf"{_CLOCK}(Z|{_OFFSET})|[\d-]{{10}}[T ]{_CLOCK}(?!\+00:00$){_OFFSET}")
+_LOCAL_TIME = re.compile(rf"{_CLOCK}(Z|{_OFFSET})|[\d-]{{10}}[T ]{_CLOCK}(?!\+00:?00$){_OFFSET}")
+_DATE_OR_CLOCK = re.compile(r"\d{4}-\d\d-\d\d|\d\d:\d\d")
 _OTHER_FORMAT = "a datetime has another format or time zone. Write the values again"
 # A key's segments and the results of nocase() are always text.
 _TEXT_ONLY = ("/", "nocase(")
@@ -154,13 +155,26 @@ def uses_of(where: Iterable[Condition], codec: Codec) -> Iterator[tuple[Use, str
         if isinstance(condition, Mapping):
             yield from uses_of(chain(*condition.values()), codec)
             continue
-        field, _, operand = condition
+        field, operator, operand = condition
         for one in operand if isinstance(operand, list | tuple | set | frozenset) else [operand]:
             encoded = codec.field([one])["value"][0]
             if isinstance(encoded, Number) and not isinstance(encoded, bool):
                 yield "number", field
-            elif isinstance(one, datetime):
-                yield "time", field
+            elif isinstance(one, date | time) and operator not in ("^=", "*="):
+                yield _use_of(one), field
+
+
+def uses_in_position(order: str, after: Position | None) -> list[tuple[Use, str]]:
+    """Return what the dates and times of a position need. The order's check covers numbers."""
+    pairs = zip(split_fields(order), after or (), strict=False)
+    times = [(name, one) for name, one in pairs if isinstance(one, date | time)]
+    return [(_use_of(one), name.removeprefix("-")) for name, one in times]
+
+
+def _use_of(operand: date | time) -> Use:
+    if isinstance(operand, datetime):
+        return "datetime"
+    return "date" if isinstance(operand, date) else "time"
 
 
 def holds_wrongly(where: Iterable[Condition], codec: Codec) -> bool:
@@ -168,7 +182,7 @@ def holds_wrongly(where: Iterable[Condition], codec: Codec) -> bool:
     return any(
         holds_wrongly(chain(*one.values()), codec)
         if isinstance(one, Mapping)
-        else any(use == "time" or one[1] == "!=" for use, _ in uses_of([one], codec))
+        else any(use != "number" or one[1] == "!=" for use, _ in uses_of([one], codec))
         for one in where
     )
 
@@ -202,7 +216,8 @@ def _losses(use: Use, texts: set[str], codec: Codec) -> Iterator[tuple[str, str]
             return
         ranked = [one for one in ranked if not (words and one.isdigit())]
     for text in ranked:
-        if reason := _time_loss(text, codec) if use == "time" else _order_loss(text):
+        reason = _order_loss(text) if use in ("order", "number") else _time_loss(use, text, codec)
+        if reason:
             yield text, reason
     if use == "order":
         times = [(one, at) for one in ranked if isinstance(at := _meaning_of(one), datetime)]
@@ -248,11 +263,17 @@ def _is_address(text: str) -> bool:
     return False
 
 
-def _time_loss(text: str, codec: Codec) -> str | None:
-    if not _DATETIME.fullmatch(text):
+def _time_loss(use: Use, text: str, codec: Codec) -> str | None:
+    """Accept a date or a time only as the text that an operand of that type could have."""
+    if not _DATE_OR_CLOCK.match(text):
         return None
     with suppress(ValueError, InvalidError):
-        at = time_of(text)
-        if at.tzinfo and not at.utcoffset() and codec.field([at])["value"] == [text]:
+        operand: date | time
+        if use == "date":
+            operand, has_right_zone = date.fromisoformat(text[:10]), True
+        else:
+            operand = time_of(text) if use == "datetime" else time.fromisoformat(text)
+            has_right_zone = operand.utcoffset() == (timedelta(0) if use == "datetime" else None)
+        if has_right_zone and codec.field([operand])["value"] == [text]:
             return None
-    return _OTHER_FORMAT
+    return f"a {use} has another format or time zone. Pass the field's type, or write it again"

@@ -53,12 +53,16 @@ def to_json(value: Any) -> Any:
         # With one zone and one length, the strings sort as the times do.
         uniform = value if value.utcoffset() is None else value.astimezone(timezone.utc)
         return uniform.isoformat(timespec="microseconds")
+    if isinstance(value, time) and value.tzinfo and value.utcoffset() is None:
+        raise ValueError("its time zone has no fixed offset. Store the zone in another field")
     if isinstance(value, date | time):
         return value.isoformat()
+    if isinstance(value, Decimal) and value.is_nan() and str(value).lstrip("-") != "NaN":
+        raise ValueError('a signaling NaN or a payload looks like text. Use Decimal("NaN")')
     if isinstance(value, Decimal | UUID):
         return str(value)
     if not isinstance(value, type):
-        if hasattr(value, "model_dump"):
+        if hasattr(value, "model_dump") or "__pydantic_serializer__" in vars(type(value)):
             return fields_of(value)
         if dataclasses.is_dataclass(value):
             return {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
