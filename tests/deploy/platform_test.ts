@@ -28,6 +28,8 @@ Deno.test("a node restores from a directory archive, and survives a kill", () =>
       server = await ServerProcess.start(options);
       equal((await run("get", "a")).trim(), "kept");
       doesNotMatch(server.output, /data_folder_readable/);
+      await server.kill();
+      await runCommand("check", "--data-dir", options.dataDirectory);
     } finally {
       await server.kill();
     }

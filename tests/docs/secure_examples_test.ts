@@ -26,7 +26,7 @@ const localUrl = "http://127.0.0.1:4512";
 const hasPython = isLongRun && await canUsePython();
 /** The keys that the examples write. */
 const prefixes = ["greeting", "app/", "session/", "db/shop/", "city/", "account/", "lock/", "user/"]
-  .concat(["curl", "go", "node"].map((name) => `${name} demo/`));
+  .concat("article/", "indexing/", ["curl", "go", "node"].map((name) => `${name} demo/`));
 const deno = `"${Deno.execPath()}" run --no-config`;
 
 type Variables = Record<string, string>;
@@ -83,6 +83,13 @@ const guides: Record<string, Example | string> = {
         console.log((await resume(db, await signIn(db, "ada"))).user);
         await db.close();`;
       equal(await runOnNode(setup, program), "ada\n");
+      const jobs = `${code()}${firstCode("examples/jobs.md")}
+        import { connect } from "ankylo/client";
+        const db = connect(${connectionOf(setup)});
+        await saveArticle(db, "1", "draft");
+        console.log(await new Promise((done) => indexArticles(db, async (_, text) => done(text))));
+        await db.close();`;
+      equal(await runOnNode(setup, jobs), "draft\n");
     },
   },
   "deno-kv.md": {
