@@ -18,7 +18,7 @@ function sizesOf({ parts, poolBytesMax, resident }: MemoryPlan): [string, number
     ["All pools", parts.pools],
     ...poolNames.map((name): [string, number] => [
       `\`${name}\``,
-      Math.min(poolBytesMax[name], capped.includes(name) ? 256 * mebibyte : Infinity),
+      Math.min(poolBytesMax[name], parts.pools, capped.includes(name) ? 256 * mebibyte : Infinity),
     ]),
     ["freed memory is returned", resident.reclaim],
     ["throttling", resident.throttle],

@@ -235,7 +235,7 @@ function errors(): string[] {
       ]),
     ),
     "The command line prints an error as `ankylo: CODE: MESSAGE`. It exits with 1 on failure, 2 on " +
-    "invalid usage or configuration, 3 if `undo` has skipped keys, 70 on a fatal server error, and 130 if shutdown is interrupted.",
+    "invalid usage or configuration, 3 if the work is incomplete, 70 on a fatal server error, and 130 if shutdown is interrupted.",
   ];
 }
 
