@@ -4,16 +4,21 @@
  *
  * @module
  */
-import { deepEqual, match, ok } from "node:assert/strict";
+import { deepEqual, doesNotMatch, match, ok } from "node:assert/strict";
+import { setTimeout as delay } from "node:timers/promises";
 import { problemBody, type ProblemCode, problemKinds } from "../../server/formats/errors.ts";
 import { generate } from "../server/cli/setup/generated.ts";
+import { authority, issue } from "../support/certificate_authority.ts";
 import { runCommand } from "../support/command_process.ts";
 import { freePorts } from "../support/free_ports.ts";
-import { untilPasses } from "../support/installed_programs.ts";
+import { canUse, untilPasses } from "../support/installed_programs.ts";
+import { sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { ServerProcess } from "../support/server_process.ts";
 import { isSweep } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
-import { countingClients, roundsOf } from "./counting_clients.ts";
+import { canUseGo, countingClients, goEnvironment, roundsOf } from "./counting_clients.ts";
+import { examplesFolder } from "./proxies.ts";
 
 /** A node with a counter and a retry scope of its own. */
 interface ScriptedNode extends AsyncDisposable {
@@ -44,6 +49,28 @@ function scriptedNode(
     counter: 0,
     [Symbol.asyncDispose]: () => server.shutdown(),
   };
+  return node;
+}
+
+/** A node whose certificate comes from an unknown authority. Its `requestCount` counts connections. */
+async function untrustedNode(): Promise<ScriptedNode> {
+  const { cert, key } = await issue("node", { issuer: await authority("unknown") });
+  const listener = Deno.listenTls({ hostname: "127.0.0.1", port: 0, cert, key });
+  const node: ScriptedNode = {
+    url: `https://127.0.0.1:${listener.addr.port}`,
+    requestCount: 0,
+    counter: 0,
+    [Symbol.asyncDispose]() {
+      listener.close();
+      return served;
+    },
+  };
+  const served = (async () => {
+    for await (using connection of listener) {
+      node.requestCount++;
+      await connection.handshake().catch(() => {});
+    }
+  })();
   return node;
 }
 
@@ -103,6 +130,26 @@ for (const { name, canRun, build } of countingClients) {
           },
         });
 
+        await t.step({
+          name: "it gives up once every URL has had a certificate error, and no sooner",
+          ignore: !canUse("openssl"),
+          async fn() {
+            await using first = await untrustedNode();
+            await using second = await untrustedNode();
+            const { code, output } = await count([first, second]);
+            deepEqual([code, first.requestCount, second.requestCount], [1, 1, 1], output);
+            match(output, /set ANKYLO_TLS_CA/);
+            doesNotMatch(output, /may have been applied/);
+
+            await using electing: ScriptedNode = scriptedNode(
+              "",
+              () => electing.requestCount <= 2 ? problem("no_leader") : undefined,
+            );
+            const mixed = await count([first, electing]);
+            deepEqual(mixed.rounds, counted, mixed.output);
+          },
+        });
+
         await t.step("a refused write moves to another retry scope", async () => {
           await using old = scriptedNode("a", () => problem("read_only"));
           await using successor = scriptedNode("b");
@@ -121,6 +168,78 @@ for (const { name, canRun, build } of countingClients) {
       }),
   );
 }
+
+Deno.test(
+  "the Go example's watch leaves a silent node for the next, and stays on an idle one",
+  { ignore: !canUseGo },
+  () =>
+    withFolder(async (folder) => {
+      for (const name of ["main.go", "client.go"]) {
+        Deno.copyFileSync(new URL(`go/${name}`, examplesFolder), `${folder}/${name}`);
+      }
+      Deno.copyFileSync(new URL("go/watch.go", import.meta.url), `${folder}/watch.go`);
+      await sh("go build -o watch *.go", { cwd: folder, env: goEnvironment });
+
+      const set = (value: string) => `event: set\ndata: ${JSON.stringify({ value })}\n`;
+      type Send = (text: string) => void;
+      const streamOf = (write: (send: Send) => unknown): Response =>
+        new Response(
+          new ReadableStream<string>({
+            async start(queue) {
+              await write((text) => queue.enqueue(text));
+              queue.close();
+            },
+          }).pipeThrough(new TextEncoderStream()),
+        );
+      /** Returns the values that the watch reports. The second node reports where it was resumed. */
+      const watch = async (respond: (ended: Promise<void>) => Promise<Response> | Response) => {
+        const ended = Promise.withResolvers<void>();
+        await using first = scriptedNode("", () => respond(ended.promise));
+        await using second = scriptedNode(
+          "",
+          ({ headers }) =>
+            new Response(`${set(`after ${headers.get("last-event-id")}`)}\n${set("end")}id: 9\n\n`),
+        );
+        const { lines, ended: exited } = new RunningProcess(["40", `${folder}/watch`], {
+          program: "timeout",
+          environment: { ANKYLO_URL: `${first.url},${second.url}`, no_proxy: "127.0.0.1" },
+        });
+        await exited;
+        ended.resolve();
+        return lines.flatMap((line) => /^watch: (.*)/.exec(line)?.[1] ?? []);
+      };
+
+      // Each case takes the limit of ten seconds, so they run together.
+      const [frozenBefore, frozenInCommit, stopping, idle] = await Promise.all([
+        watch((ended) => ended.then(() => new Response())),
+        watch((ended) =>
+          streamOf((send) => {
+            send(`${set("one")}id: 1\n\n${set("partial")}\n`);
+            return ended;
+          })
+        ),
+        watch(() => new Response(`${set("one")}id: 1\n\n: stopping\n\n`)),
+        watch(() =>
+          streamOf(async (send) => {
+            for (let id = 1; id <= 12; id++) {
+              send(`event: progress\ndata: {}\nid: ${id}\n\n`);
+              await delay(1_000);
+            }
+            send(`${set("end")}id: 13\n\n`);
+          })
+        ),
+      ]);
+      deepEqual(
+        { frozenBefore, frozenInCommit, stopping, idle },
+        {
+          frozenBefore: ["after 0", "end"],
+          frozenInCommit: ["one", "after 1", "end"],
+          stopping: ["one", "after 1", "end"],
+          idle: ["end"],
+        },
+      );
+    }),
+);
 
 Deno.test(
   "the curl recipe and the Go example outlast a killed leader, a frozen one and a switchover",

@@ -91,6 +91,7 @@ func (c *Client) Do(ctx context.Context, request Request) (*Response, error) {
 	c.mutex.Unlock()
 
 	limit, isInDoubt := 2*time.Second, false
+	untrusted := map[int]bool{} // the nodes that have had a certificate error
 	var failure error
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		if isWrite && scope != "" {
@@ -103,8 +104,11 @@ func (c *Client) Do(ctx context.Context, request Request) (*Response, error) {
 
 		if err != nil {
 			failure, isInDoubt = err, isInDoubt || mayHaveRun
-			if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && attempt >= len(c.urls)-1 {
+			if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+				untrusted[node] = true
 				failure = fmt.Errorf("%w; set ANKYLO_TLS_CA to the cluster's ca.pem", err)
+			}
+			if len(untrusted) == len(c.urls) {
 				break
 			}
 		} else {
@@ -175,26 +179,61 @@ func (c *Client) attempt(ctx context.Context, url string, request Request, limit
 	return &Response{response.StatusCode, response.Header, body}, true, err
 }
 
-// Stream opens a response without an end, such as a watch, on the working node.
-// After a failure, the next call uses the next node.
-func (c *Client) Stream(ctx context.Context, path string, header http.Header) (io.ReadCloser, error) {
+// Stream opens a response without an end, such as a watch, on the working node. It fails if the node
+// sends nothing for silenceMax. After a failure, or the end of the response, the next call uses the next node.
+func (c *Client) Stream(ctx context.Context, path string, header http.Header, silenceMax time.Duration) (io.ReadCloser, error) {
 	c.mutex.Lock()
 	node := c.node
 	c.mutex.Unlock()
+	leave := func() {
+		c.mutex.Lock()
+		defer c.mutex.Unlock()
+		if c.node == node && ctx.Err() == nil {
+			c.node = (node + 1) % len(c.urls)
+		}
+	}
 	header = header.Clone()
 	header.Add("Prefer", "role=primary")
-	response, err := c.open(ctx, c.urls[node], Request{Method: http.MethodGet, Path: path, Header: header})
+	attempt, cancel := context.WithCancelCause(ctx)
+	silence := time.AfterFunc(silenceMax, func() {
+		cancel(fmt.Errorf("%s sent nothing for %s", c.urls[node], silenceMax))
+	})
+	defer silence.Stop()
+	response, err := c.open(attempt, c.urls[node], Request{Method: http.MethodGet, Path: path, Header: header})
 	if err == nil && response.StatusCode == http.StatusOK {
-		return response.Body, nil
+		return &stream{response.Body, silence, silenceMax, cancel, leave}, nil
 	}
 	if err == nil {
 		response.Body.Close()
 		err = errors.New(response.Status)
 	}
-	c.mutex.Lock()
-	c.node = (node + 1) % len(c.urls)
-	c.mutex.Unlock()
+	cancel(nil)
+	leave()
 	return nil, err
+}
+
+type stream struct {
+	body       io.ReadCloser
+	silence    *time.Timer // cancels the request
+	silenceMax time.Duration
+	cancel     context.CancelCauseFunc
+	leave      func() // moves the client to the next node
+}
+
+// Read runs the timer only while it waits, so a slow caller does not count as a silent node.
+func (s *stream) Read(buffer []byte) (int, error) {
+	s.silence.Reset(s.silenceMax)
+	defer s.silence.Stop()
+	count, err := s.body.Read(buffer)
+	if err != nil {
+		s.leave()
+	}
+	return count, err
+}
+
+func (s *stream) Close() error {
+	defer s.cancel(nil)
+	return s.body.Close()
 }
 
 func (c *Client) open(ctx context.Context, url string, request Request) (*http.Response, error) {

@@ -91,12 +91,11 @@ func call(method, path, body string, condition ...string) *Response {
 
 // watch passes each write to handle until that returns false. It resumes after the last complete commit.
 func watch(last string, handle func(entry) bool) {
+	path := "/v1/watch?prefix=" + url.PathEscape(prefix)
 	for failureCount := 0; failureCount < 10; failureCount++ {
-		// A new connection every minute also replaces one whose node has frozen.
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		stream, err := client.Stream(ctx, "/v1/watch?prefix="+url.PathEscape(prefix), http.Header{"Last-Event-Id": {last}})
+		// A healthy node sends a progress event every five seconds.
+		stream, err := client.Stream(context.Background(), path, http.Header{"Last-Event-Id": {last}}, 10*time.Second)
 		if err != nil {
-			cancel()
 			log.Print(err)
 			time.Sleep(time.Second)
 			continue
@@ -121,7 +120,7 @@ func watch(last string, handle func(entry) bool) {
 			if id, ok := event["id"]; ok {
 				for _, change := range commit {
 					if !handle(change) {
-						cancel()
+						stream.Close()
 						return
 					}
 				}
@@ -129,7 +128,7 @@ func watch(last string, handle func(entry) bool) {
 			}
 			clear(event)
 		}
-		cancel()
+		stream.Close()
 	}
 	log.Fatal("Cannot watch ", prefix)
 }
