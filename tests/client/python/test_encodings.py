@@ -107,6 +107,8 @@ class Comparisons(NodeTest):
         self.assertEqual(self.store([noon, noon + timedelta(1)]).count(self.prefix, where=day), 1)
         db = self.store(["2030-01-02T12:30:00+0100", "2030-01-02T12:00:00+0000"])
         self.assertRaises(InvalidError, db.page, self.prefix, order="n")
+        for condition in (("n", "^=", noon), ("n", "<=", Enum("Day", {"A": noon.date()}).A)):
+            self.assertRaises(InvalidError, db.count, self.prefix, where=[condition])
 
     def test_groups_fail_only_if_they_split_a_value(self):
         noon = datetime(2030, 1, 2, 12, tzinfo=timezone.utc)
@@ -230,7 +232,7 @@ class Comparisons(NodeTest):
 
     def test_a_pydantic_dataclass_has_one_encoding_and_so_has_a_time_from_isoformat(self):
         program = """
-            import datetime as dt, decimal, typing, ankylo, pydantic
+            import dataclasses, datetime as dt, decimal, typing, ankylo, pydantic
 
             cents = pydantic.PlainSerializer(lambda amount: int(amount * 100))
             iso = pydantic.PlainSerializer(dt.datetime.isoformat, when_used="json")
@@ -241,9 +243,20 @@ class Comparisons(NodeTest):
                 time: typing.Annotated[dt.datetime, iso] = pydantic.Field(alias="at")
                 note: str = pydantic.Field("private", exclude=True)
 
+            class Undecorated(Line):
+                pass
+
+            @pydantic.dataclasses.dataclass
+            class Derived:
+                count: int = dataclasses.field(init=False)
+
+                def __post_init__(self):
+                    self.count = 4
+
+            assert ankylo.to_json(Derived()) == {"count": 4}
             db = connect(encode=ankylo.to_json)
-            for at in ("2030-01-02T00:00Z", "2030-01-02T01:00+01:00"):
-                line = Line(unitPrice="9.90", at=at)
+            for made, at in ((Line, "2030-01-02T00:00Z"), (Undecorated, "2030-01-02T01:00+01:00")):
+                line = made(unitPrice="9.90", at=at)
                 models = [pydantic.RootModel[kind[Line]]([line]) for kind in (list, set)]
                 for value in ([line], *models):
                     db.set("pydantic dataclass", value)
@@ -262,7 +275,7 @@ class Comparisons(NodeTest):
 
             db, key = connect(encode=ankylo.to_json), "merged model"
             db.set(key, {"name": "a", "Role": "admin"})
-            for changes in (Update(name="b"), Update(Role="guest")):
+            for changes in (Update(name="b"), pydantic.RootModel[Update](Update(Role="guest"))):
                 try:
                     db.merge(key, changes)
                 except ankylo.InvalidError:

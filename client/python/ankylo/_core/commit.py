@@ -206,7 +206,7 @@ class Writes:
         if defaulted := defaulted_names(changes) & fields["value"].keys():
             raise InvalidError(
                 f"Invalid changes: the model's default would overwrite {min(defaulted)!r}. Pass "
-                "model_dump(by_alias=True, exclude_unset=True), or use set()"
+                "a dictionary with only the fields to change, or use set()"
             )
         return self._if_version(key, if_version)._mutate(op="merge", key=text(key), **fields)
 

@@ -21,8 +21,15 @@ _MASK = "*" * 10
 _SHARED_TYPES = (date, time, Decimal, UUID, Enum)
 
 
+def is_model(value: object) -> bool:
+    """Return whether it is a model or a pydantic dataclass, and not a plain dataclass below one."""
+    if hasattr(value, "model_dump"):
+        return True
+    declared = (vars(one) for one in type(value).__mro__ if "__dataclass_fields__" in vars(one))
+    return "__pydantic_serializer__" in next(declared, {})
+
+
 def fields_of(model: Any) -> Any:
-    """Return the fields of a model or of a pydantic dataclass."""
     dump = getattr(model, "model_dump", None)
     dump = dump or partial(model.__pydantic_serializer__.to_python, model)
     dumped = dump(mode="json", by_alias=True)
@@ -31,12 +38,21 @@ def fields_of(model: Any) -> Any:
     except TypeError:
         # A set of models cannot be dumped as a set of dictionaries.
         original = _taken_apart(model)
-    return _restored(original, dumped)
+    restored = _restored(original, dumped)
+    if dataclasses.is_dataclass(model) and isinstance(restored, dict):
+        # Pydantic does not know a field that has neither an argument nor a default.
+        known = getattr(model, "__pydantic_fields__", None)
+        for one in dataclasses.fields(model):
+            if known is not None and one.name not in known:
+                restored[one.name] = getattr(model, one.name)
+    return restored
 
 
 def defaulted_names(model: Any) -> set[str]:
     """Return the names and aliases of the fields that a program has not set, if it is a model."""
-    fields = getattr(type(model), "model_fields", {})
+    if getattr(model, "__pydantic_root_model__", False):
+        return defaulted_names(model.root)
+    fields = type(model).model_fields if hasattr(model, "model_fields_set") else {}
     unset = [name for name in fields if name not in model.model_fields_set]
     return {*unset, *(fields[name].serialization_alias or name for name in unset)}
 

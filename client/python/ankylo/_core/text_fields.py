@@ -21,7 +21,7 @@ from .call import Limits, Request, send
 from .connection import Connection
 from .errors import InvalidError
 from .failures import has_code
-from .values import Codec, Condition, Position
+from .values import ORDERED_SIGNS, Codec, Condition, Position, compared_value
 from .wire import Json, path_of, split_fields, time_of
 
 Use = Literal["order", "number", "datetime", "date", "time"]
@@ -160,21 +160,24 @@ def uses_of(where: Iterable[Condition], codec: Codec) -> Iterator[tuple[Use, str
             encoded = codec.field([one])["value"][0]
             if isinstance(encoded, Number) and not isinstance(encoded, bool):
                 yield "number", field
-            elif isinstance(one, date | time) and operator not in ("^=", "*="):
-                yield _use_of(one), field
+            elif use := _time_use(one, operator):
+                yield use, field
 
 
 def uses_in_position(order: str, after: Position | None) -> list[tuple[Use, str]]:
     """Return what the dates and times of a position need. The order's check covers numbers."""
     pairs = zip(split_fields(order), after or (), strict=False)
-    times = [(name, one) for name, one in pairs if isinstance(one, date | time)]
-    return [(_use_of(one), name.removeprefix("-")) for name, one in times]
+    return [(use, name.removeprefix("-")) for name, one in pairs if (use := _time_use(one, ">"))]
 
 
-def _use_of(operand: date | time) -> Use:
-    if isinstance(operand, datetime):
+def _time_use(operand: object, operator: str) -> Use | None:
+    value = compared_value(operand, is_ordered=operator in ORDERED_SIGNS)
+    if isinstance(value, datetime):
         return "datetime"
-    return "date" if isinstance(operand, date) else "time"
+    # A date or a time can be sought as a part of any text.
+    if operator in ("^=", "*=") or not isinstance(value, date | time):
+        return None
+    return "date" if isinstance(value, date) else "time"
 
 
 def holds_wrongly(where: Iterable[Condition], codec: Codec) -> bool:

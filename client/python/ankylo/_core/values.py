@@ -15,7 +15,7 @@ from typing import Any
 from uuid import UUID
 
 from .errors import InvalidError
-from .models import fields_of
+from .models import fields_of, is_model
 from .wire import Json, filled, json_text, name_of, text, time_of
 
 Condition = tuple[str, str, Any] | Mapping[str, Sequence[Any]]
@@ -25,7 +25,7 @@ Position = str | Sequence[Any]
 """The `after` of a page, or the sort values of an entry and then its key."""
 
 _SIGNS = ("=", "!=", "<", "<=", ">", ">=", "^=", "*=")
-_ORDERED_SIGNS = ("<", "<=", ">", ">=")
+ORDERED_SIGNS = ("<", "<=", ">", ">=")
 _OPERATORS = {"==": "=", "in": ":"} | {one: one for one in _SIGNS}
 _DEPTH_MAX = 200
 _BYTES = (bytes, bytearray, memoryview)
@@ -62,7 +62,7 @@ def to_json(value: Any) -> Any:
     if isinstance(value, Decimal | UUID):
         return str(value)
     if not isinstance(value, type):
-        if hasattr(value, "model_dump") or "__pydantic_serializer__" in vars(type(value)):
+        if is_model(value):
             return fields_of(value)
         if dataclasses.is_dataclass(value):
             return {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
@@ -126,7 +126,7 @@ class Codec:
                     return ("!" if operator == "is" else "") + filled(field, "field")
                 expected = 'the operator "is" or "is not" with None'
             is_many = operator == "in" and isinstance(operand, list | tuple | set | frozenset)
-            given, is_ordered = operand if is_many else [operand], operator in _ORDERED_SIGNS
+            given, is_ordered = operand if is_many else [operand], operator in ORDERED_SIGNS
             values = [self._operand(one, field, is_ordered=is_ordered) for one in given]
             are_scalars = all(isinstance(value, str | int | float) for value in values)
             if operator in _OPERATORS and values and are_scalars:
@@ -139,10 +139,7 @@ class Codec:
         encoded = self._copy(value, [field])
         if not isinstance(encoded, str):
             return encoded
-        if is_ordered and isinstance(value, Enum):
-            value = value.value
-        elif getattr(value, "__pydantic_root_model__", False):
-            value = vars(value)["root"]
+        value = compared_value(value, is_ordered=is_ordered)
         if isinstance(value, datetime) and value.utcoffset() is None:
             reason = "it has no time zone. Add one"
         elif isinstance(value, time) and value.tzinfo:
@@ -197,6 +194,14 @@ class Codec:
         if is_masked and encoded != "":
             raise _rejection(shown, path, "the encode function must call get_secret_value()")
         return encoded
+
+
+def compared_value(operand: object, *, is_ordered: bool) -> object:
+    """Return what an operand stands for. Members of an enum are equal only to themselves."""
+    if is_ordered and isinstance(operand, Enum):
+        return operand.value
+    is_root = getattr(operand, "__pydantic_root_model__", False)
+    return vars(operand)["root"] if is_root else operand
 
 
 def _order_loss(value: object, text: str) -> str | None:
