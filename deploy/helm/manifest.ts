@@ -29,7 +29,7 @@ const header =
 #
 # If NO pod becomes ready, correct this file, apply it, and replace all pods. Their volumes are kept:
 #
-#   kubectl delete pod -l app.kubernetes.io/name=ankylo
+#   kubectl delete pod --wait=false -l app.kubernetes.io/name=ankylo
 #
 # docs/kubernetes.md describes all procedures.
 `;
